@@ -9,6 +9,7 @@ use tiebeam_storage::disk::RealDisk;
 use tiebeam_wire::{Incarnation, NodeId};
 
 use crate::cluster::{Cluster, GROUP, NODES, command, quick, states};
+use crate::wait::until;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -32,15 +33,6 @@ async fn stopped_cluster(copies: &[NodeId]) -> Cluster {
 async fn propose(cluster: &Cluster, value: u64) {
     let (client, route) = cluster.client();
     client.propose(&route, command(value), TIMEOUT).await.unwrap();
-}
-
-async fn until(what: &str, is_done: impl Fn() -> bool) {
-    let wait = async {
-        while !is_done() {
-            tiebeam_world::sleep(Duration::from_millis(10)).await;
-        }
-    };
-    assert!(tiebeam_world::timeout(TIMEOUT, wait).await.is_ok(), "timed out waiting until {what}");
 }
 
 async fn until_admitted(cluster: &Cluster, copy: NodeId) {

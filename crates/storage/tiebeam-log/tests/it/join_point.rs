@@ -48,7 +48,7 @@ async fn until_held_by(cluster: &Cluster, voters: &[NodeId]) {
             tiebeam_world::sleep(Duration::from_millis(10)).await;
         }
     };
-    until(cluster, &format!("the group is held by {voters:?}"), held).await;
+    in_time(cluster, &format!("the group is held by {voters:?}"), held).await;
 }
 
 /// Founds the group on all nodes, and waits until each replica knows that all of them vote.
@@ -56,14 +56,14 @@ async fn found(cluster: &Cluster) -> BTreeMap<NodeId, Group<Journal>> {
     let mut replicas = BTreeMap::new();
     for (id, node) in &cluster.nodes {
         let opened = node.groups.open(MOVED, &NODES, config(Founding::Everyone), Journal::default);
-        replicas.insert(*id, until(cluster, "a founder's replica is open", opened).await.unwrap());
+        replicas.insert(*id, in_time(cluster, "a founder's replica is open", opened).await.unwrap());
     }
     let all_past = |count| futures::future::join_all(replicas.values().map(move |replica| replica.applied_past(count)));
-    until(cluster, "all founders have applied an entry of a leader", all_past(1)).await;
+    in_time(cluster, "all founders have applied an entry of a leader", all_past(1)).await;
     // A founder with a slow disk misses the founding, and gets its first entries as a learner.
     until_held_by(cluster, &NODES).await;
     let most = replicas.values().map(Group::applied).max().unwrap();
-    until(cluster, "all founders have applied the membership", all_past(most - 1)).await;
+    in_time(cluster, "all founders have applied the membership", all_past(most - 1)).await;
     replicas
 }
 
@@ -72,10 +72,10 @@ impl Moved {
     async fn new(is_stale: impl Fn(NodeId, NodeId) -> bool) -> Self {
         let cluster = tiebeam_world::timeout(TIMEOUT, Cluster::start(quick())).await.expect("the nodes start");
         // The returning replica is opened again while its node reaches no other.
-        until(&cluster, "the start of each node is verified", cluster.everyone_is_verified()).await;
+        in_time(&cluster, "the start of each node is verified", cluster.everyone_is_verified()).await;
         let replicas = found(&cluster).await;
 
-        let leader = until(&cluster, "the group has a leader", leader_among(&replicas, &NODES)).await;
+        let leader = in_time(&cluster, "the group has a leader", leader_among(&replicas, &NODES)).await;
         let stale = NODES.into_iter().find(|node| is_stale(*node, leader)).unwrap();
         cluster.mesh.cut_off(stale);
 
@@ -90,7 +90,7 @@ impl Moved {
         moved.assign(&[moved.holder]);
         until_held_by(&moved.cluster, &[moved.holder]).await;
         let removed = moved.cluster.nodes[&moved.returning].groups.remove(MOVED);
-        until(&moved.cluster, "the first replica is removed", removed).await.unwrap();
+        in_time(&moved.cluster, "the first replica is removed", removed).await.unwrap();
         moved
     }
 
@@ -106,14 +106,14 @@ impl Moved {
         let groups = &self.cluster.nodes[&self.returning].groups;
         let members = [self.returning, self.holder];
         let opened = groups.open(MOVED, &members, config(Founding::Never), Journal::default);
-        let replica = until(&self.cluster, "the returning replica is open", opened).await;
+        let replica = in_time(&self.cluster, "the returning replica is open", opened).await;
         self.replicas.insert(self.returning, replica.unwrap());
         let takes_part = async {
             while groups.rejoining(MOVED).await.is_some() {
                 tiebeam_world::sleep(Duration::from_millis(10)).await;
             }
         };
-        until(&self.cluster, "the returning replica takes part", takes_part).await;
+        in_time(&self.cluster, "the returning replica takes part", takes_part).await;
     }
 
     /// Restarts the returning replica, leaves it alone with the stale one, and then lets the group move to both others.
@@ -121,7 +121,7 @@ impl Moved {
         self.cluster.mesh.cut_off(self.holder);
         self.cluster.mesh.delay_answers(Duration::ZERO);
         let closed = self.cluster.nodes[&self.returning].groups.close(MOVED);
-        until(&self.cluster, "the returning replica is closed", closed).await;
+        in_time(&self.cluster, "the returning replica is closed", closed).await;
         self.open_returning().await;
         self.cluster.mesh.heal(self.stale);
         let old_majority = [self.stale, self.returning];
@@ -132,7 +132,7 @@ impl Moved {
         let voters = [self.holder, self.returning];
         self.assign(&voters);
         until_held_by(&self.cluster, &voters).await;
-        let leader = until(&self.cluster, "one of the new voters leads", leader_among(&self.replicas, &voters)).await;
+        let leader = in_time(&self.cluster, "one of the new voters leads", leader_among(&self.replicas, &voters)).await;
         assert_eq!(self.replicas[&leader].read(|state| state.seen.clone()), Vec::from_iter(0..COMMANDS));
     }
 }
@@ -158,6 +158,6 @@ async fn returning_replica_is_not_elected_by_a_stale_one_while_it_catches_up() {
     moved.cluster.mesh.delay_answers(Duration::from_millis(50));
     moved.assign(&[moved.holder, moved.returning]);
     let ahead = moved.replicas[&moved.returning].applied_past(moved.replicas[&moved.stale].applied() + 2);
-    until(&moved.cluster, "the returning replica is ahead of the stale one", ahead).await;
+    in_time(&moved.cluster, "the returning replica is ahead of the stale one", ahead).await;
     moved.assert_no_second_leader().await;
 }

@@ -24,3 +24,4 @@ mod snapshot;
 mod stalled_disk;
 mod stored;
 mod unknown_command;
+mod wait;

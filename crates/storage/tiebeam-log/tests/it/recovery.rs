@@ -13,8 +13,7 @@ use tiebeam_storage::{Config, SnapshotStore, Wal};
 use tiebeam_wire::{NodeId, Role};
 
 use crate::cluster::{GROUP, Journal, NODES, command, quick};
-
-const TIMEOUT: Duration = Duration::from_secs(60);
+use crate::wait::until;
 
 /// Votes and heartbeats are smaller than this.
 const LARGE_BYTES: usize = 2_000;
@@ -89,15 +88,6 @@ impl Node {
     fn term(&self) -> u64 {
         self.groups.status_of(GROUP).unwrap().term
     }
-}
-
-async fn until(what: &str, condition: impl Fn() -> bool) {
-    let reached = async {
-        while !condition() {
-            tiebeam_world::sleep(Duration::from_millis(5)).await;
-        }
-    };
-    assert!(tiebeam_world::timeout(TIMEOUT, reached).await.is_ok(), "timed out waiting until {what}");
 }
 
 /// Starts all nodes, and waits until they have caught up and one leads.

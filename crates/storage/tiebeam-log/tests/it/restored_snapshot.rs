@@ -8,14 +8,9 @@ use tiebeam_log::{ForceVoter, GroupConfig, Holders, ReplicaLogState, Snapshots};
 use tiebeam_wire::NodeId;
 
 use crate::cluster::{Cluster, NODES, command, quick, states};
+use crate::wait::poll_until;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
-
-async fn until(condition: impl Fn() -> bool) {
-    while !condition() {
-        tiebeam_world::sleep(Duration::from_millis(10)).await;
-    }
-}
 
 async fn write(cluster: &Cluster, value: u64) {
     let (client, route) = cluster.client();
@@ -47,7 +42,7 @@ async fn write_after_snapshot(cluster: &mut Cluster, restored: NodeId, away: Nod
 
 async fn until_all_have(cluster: &Cluster, values: &[u64]) {
     let has_all = |state: &Vec<u64>| values.iter().all(|value| state.contains(value));
-    until(|| states(cluster).iter().all(has_all)).await;
+    poll_until(|| states(cluster).iter().all(has_all)).await;
 }
 
 /// Fails if the leader believes for good that the follower has the entries which it had acknowledged.
@@ -93,7 +88,7 @@ async fn group_waits_for_the_only_replica_with_the_acknowledged_entries() {
     cluster.mesh.delay_answers(Duration::from_millis(100));
     cluster.replace_disk(restored, snapshot);
     cluster.start_node(restored).await;
-    until(|| cluster.nodes[&restored].groups.outdated() == [GROUP]).await;
+    poll_until(|| cluster.nodes[&restored].groups.outdated() == [GROUP]).await;
     cluster.stop_node(complete).await;
     cluster.mesh.delay_answers(Duration::ZERO);
 
@@ -125,7 +120,7 @@ async fn replica_keeps_committed_entries_that_its_leader_lacks() {
     write(&cluster, 4).await;
 
     cluster.start_node(complete).await;
-    until(|| cluster.nodes[&complete].groups.status()[0].stopped.is_some()).await;
+    poll_until(|| cluster.nodes[&complete].groups.status()[0].stopped.is_some()).await;
     assert_eq!(cluster.nodes[&complete].groups.in_conflict(), [GROUP]);
 
     for node in NODES {
@@ -159,7 +154,7 @@ async fn replica_keeps_committed_entries_that_a_snapshot_of_its_leader_lacks() {
     write(&cluster, 5).await;
     cluster.start_node(complete).await;
 
-    until(|| cluster.nodes[&complete].groups.in_conflict() == [GROUP]).await;
+    poll_until(|| cluster.nodes[&complete].groups.in_conflict() == [GROUP]).await;
     assert_eq!(cluster.nodes[&complete].group.read(|state| state.seen.clone()), [1, 2, 3]);
 }
 
@@ -192,7 +187,7 @@ async fn restored_leader_does_not_repeat_a_term_that_it_has_forgotten() {
     }
 
     cluster.start_node(complete).await;
-    until(|| cluster.nodes.values().any(|node| node.groups.in_conflict() == [GROUP])).await;
+    poll_until(|| cluster.nodes.values().any(|node| node.groups.in_conflict() == [GROUP])).await;
 }
 
 /// A replica whose group has moved gets no append. Fails if its node would remove the only copy of the values.
@@ -208,7 +203,7 @@ async fn replica_that_gets_no_append_finds_out_that_it_has_the_last_copy() {
         let holders = Holders { voters: [restored, away].into(), ..Holders::default() };
         cluster.nodes[&node].groups.set_holders(|_, _| Some(holders.clone()));
     }
-    until(|| cluster.nodes[&away].groups.status()[0].members.len() == 2).await;
+    poll_until(|| cluster.nodes[&away].groups.status()[0].members.len() == 2).await;
 
     cluster.start_node(complete).await;
 

@@ -11,6 +11,7 @@ use tiebeam_storage::disk::{Disk, DiskFile, DiskLock, RealDisk, WatchedDisk};
 use tiebeam_wire::NodeId;
 
 use crate::cluster::{Cluster, GROUP, NODES, command, quick, states};
+use crate::wait::poll_until;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -113,7 +114,7 @@ async fn start(config: GroupConfig) -> (Cluster, BTreeMap<NodeId, StallingDisk>)
     }
     commit(&cluster, 0).await;
     cluster.settled().await;
-    until(|| cluster.nodes.values().all(|node| node.groups.catching_up().is_empty())).await;
+    soon(|| cluster.nodes.values().all(|node| node.groups.catching_up().is_empty())).await;
     (cluster, disks)
 }
 
@@ -127,17 +128,13 @@ async fn commit(cluster: &Cluster, value: u64) {
     client.propose(&route, command(value), TIMEOUT).await.unwrap();
 }
 
-async fn until(condition: impl Fn() -> bool) {
-    let wait = async {
-        while !condition() {
-            tiebeam_world::sleep(Duration::from_millis(5)).await;
-        }
-    };
-    tiebeam_world::timeout(TIMEOUT / 2, wait).await.expect("the condition comes true");
+/// Waits for at most half of the time after which a stalled disk answers by itself.
+async fn soon(condition: impl Fn() -> bool) {
+    tiebeam_world::timeout(TIMEOUT / 2, poll_until(condition)).await.expect("the condition comes true");
 }
 
 async fn tick_until(cluster: &Cluster, node: NodeId, condition: impl Fn() -> bool) {
-    until(|| {
+    soon(|| {
         cluster.nodes[&node].groups.tick();
         condition()
     })
@@ -159,7 +156,7 @@ async fn quiesced_leader_with_a_hung_disk_gives_way_and_catches_up_when_it_answe
     let (cluster, disks) = start(steady(Some(Duration::from_millis(50)))).await;
     let old = cluster.leader().await;
     let hung = &cluster.nodes[&old];
-    until(|| hung.groups.status()[0].rests).await;
+    soon(|| hung.groups.status()[0].rests).await;
     hang(&cluster, old, &disks[&old]).await;
     assert_eq!(hung.groups.catching_up(), [GROUP]);
 
@@ -169,7 +166,7 @@ async fn quiesced_leader_with_a_hung_disk_gives_way_and_catches_up_when_it_answe
     assert!(matches!(hung.group.linearize().await, Err(ProposeError::NotLeader { leader: Some(_), .. })));
     commit(&cluster, 1).await;
     let new = &cluster.nodes[&cluster.leader().await];
-    until(|| new.groups.status()[0].rests).await;
+    soon(|| new.groups.status()[0].rests).await;
 
     disks[&old].set_stalled(false);
     cluster.settled().await;
@@ -192,7 +189,7 @@ async fn leadership_goes_to_no_follower_that_hangs_or_is_cut_off() {
     node.group.propose(command(1)).await.expect("a leader that has begun a transfer takes no commands");
 
     node.groups.transfer_leadership().await;
-    until(|| node.group.leader() == Some(others[0])).await;
+    soon(|| node.group.leader() == Some(others[0])).await;
     disks[&others[1]].set_stalled(false);
 }
 
@@ -216,7 +213,7 @@ async fn follower_that_lacks_a_few_entries_for_long_is_not_in_sync() {
     assert_eq!(groups.catching_up(), [GROUP]);
 
     cluster.mesh.heal(slow);
-    until(|| groups.catching_up().is_empty() && lag().is_zero()).await;
+    soon(|| groups.catching_up().is_empty() && lag().is_zero()).await;
 }
 
 /// Fails if writers or readers wait for the disk of a former leader, although they could turn to the new one.

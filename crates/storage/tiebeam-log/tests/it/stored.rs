@@ -13,6 +13,8 @@ use tiebeam_storage::disk::RealDisk;
 use tiebeam_storage::{Config, SnapshotStore, Wal};
 use tiebeam_wire::NodeId;
 
+use crate::wait::until;
+
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Each command names a row, which it creates. The reply says whether the row was there before. `clear` deletes all.
@@ -96,18 +98,9 @@ async fn write(cluster: &Cluster<Rows>, numbers: std::ops::Range<u32>) {
     }
 }
 
-async fn until(mut condition: impl FnMut() -> bool) {
-    let holds = async {
-        while !condition() {
-            tiebeam_world::sleep(Duration::from_millis(10)).await;
-        }
-    };
-    tiebeam_world::timeout(TIMEOUT, holds).await.unwrap();
-}
-
 async fn assert_all_have(cluster: &Cluster<Rows>, count: u64) {
     for node in cluster.nodes.values() {
-        until(|| node.group.read(|rows| rows.count) == count).await;
+        until("the replica has all rows", || node.group.read(|rows| rows.count) == count).await;
         assert_eq!(
             node.group.read(|rows| (rows.store.scan(b"row").count() as u64, rows.store.failure().is_none())),
             (count, true)
@@ -130,7 +123,7 @@ async fn rows_survive_restarts_and_reach_a_replica_that_has_lost_its_disk() {
     write(&cluster, 0..300).await;
     assert_all_have(&cluster, 300).await;
     let lost = follower(&cluster).await;
-    until(|| cluster.nodes[&lost].group.read(|rows| rows.store.buffered_bytes()) <= 4_096).await;
+    until("the buffer is small", || cluster.nodes[&lost].group.read(|rows| rows.store.buffered_bytes()) <= 4_096).await;
     cluster.stop_node(lost).await;
     let kept = files(cluster.dir(lost)).len();
     assert!((1..20).contains(&kept), "{kept} files are left of about 30 flushes");
@@ -173,7 +166,7 @@ async fn idle_replica_frees_the_files_of_deleted_rows() {
     client.propose(&route, "clear".into(), TIMEOUT).await.unwrap();
     assert_all_have(&cluster, 0).await;
     let node = follower(&cluster).await;
-    until(|| files(cluster.dir(node)).is_empty()).await;
+    until("the files are gone", || files(cluster.dir(node)).is_empty()).await;
     cluster.stop_node(node).await;
     cluster.start_node(node).await;
     write(&cluster, 0..1).await;
@@ -186,7 +179,10 @@ async fn replica_stops_at_a_damaged_row() {
     let mut cluster = start().await;
     write(&cluster, 0..100).await;
     let damaged = follower(&cluster).await;
-    until(|| cluster.nodes[&damaged].group.read(|rows| !rows.store.manifest().0.is_empty() && rows.count == 100)).await;
+    until("all rows are there, some in files", || {
+        cluster.nodes[&damaged].group.read(|rows| !rows.store.manifest().0.is_empty() && rows.count == 100)
+    })
+    .await;
     write(&cluster, 100..150).await;
     assert_all_have(&cluster, 150).await;
 
@@ -203,7 +199,7 @@ async fn replica_stops_at_a_damaged_row() {
     let (client, route) = cluster.client();
     assert_eq!(client.propose(&route, "row 0".into(), TIMEOUT).await.unwrap(), "old");
     let stopped = || cluster.nodes[&damaged].groups.status().remove(0).stopped;
-    until(|| stopped().is_some()).await;
+    until("the replica has stopped", || stopped().is_some()).await;
     assert!(stopped().unwrap().contains(".rows is corrupt; hint: tiebeam storage repair"), "{:?}", stopped());
 }
 
