@@ -43,7 +43,7 @@ pub(crate) struct Node {
 }
 
 /// Nodes that each hold a replica of every partition of one topic.
-pub(crate) struct Cluster {
+pub(crate) struct TopicReplicas {
     pub(crate) mesh: Mesh,
     pub(crate) nodes: BTreeMap<NodeId, Node>,
     pub(crate) topic: TopicMeta,
@@ -69,7 +69,7 @@ impl Catalog for StaticCatalog {
     }
 }
 
-impl Cluster {
+impl TopicReplicas {
     pub(crate) async fn start(nodes: u64, partitions: u64) -> Self {
         let dirs: Vec<tempfile::TempDir> = (0..nodes).map(|_| tempfile::tempdir().unwrap()).collect();
         let disk: Arc<dyn Disk> = Arc::new(RealDisk);

@@ -7,7 +7,7 @@ use tiebeam_topics::partition::Partition;
 use tiebeam_topics::producer::{Producer, ProducerConfig};
 use tiebeam_wire::NodeId;
 
-use crate::cluster::{Cluster, wait_until, with_timeout};
+use crate::cluster::{TopicReplicas, wait_until, with_timeout};
 
 const DAY_MS: i64 = 24 * 60 * 60 * 1_000;
 
@@ -27,7 +27,7 @@ async fn stored_offsets(group: &Group<Partition>) -> Vec<u64> {
 /// Fails if the deletion of a key goes by its own timestamp, or before a replica that has the key's value has seen it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn deletion_of_a_key_stays_for_a_day_and_until_every_replica_has_it() {
-    let mut cluster = Cluster::start(3, 1).await;
+    let mut cluster = TopicReplicas::start(3, 1).await;
     let producer = cluster.producer("p", ProducerConfig::default()).await;
     let nodes = [1, 2, 3].map(NodeId);
     let away = NodeId(3);
@@ -62,7 +62,7 @@ async fn deletion_of_a_key_stays_for_a_day_and_until_every_replica_has_it() {
 /// Fails if records that came after the topic was last known to be compacted go, or replace others.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn records_beyond_the_bound_are_not_compacted() {
-    let cluster = Cluster::start(1, 1).await;
+    let cluster = TopicReplicas::start(1, 1).await;
     let producer = cluster.producer("p", ProducerConfig::default()).await;
     for _ in 0..5 {
         publish(&producer, "ada", Some("value")).await;
@@ -76,7 +76,7 @@ async fn records_beyond_the_bound_are_not_compacted() {
 /// Fails if compaction replaces an entry by one of its batches, or if a reader can't begin in the middle of an entry.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn batches_that_were_appended_at_once_are_compacted_and_read_one_by_one() {
-    let cluster = Cluster::start(1, 1).await;
+    let cluster = TopicReplicas::start(1, 1).await;
     let group = &cluster.nodes[&cluster.leader(0).await].partitions[0];
     let mut command = vec![4];
     for keys in [["ada", "bob"], ["eve", "eve"], ["kim", "ada"]] {

@@ -13,7 +13,7 @@ use tiebeam_topics::consumer::{
 use tiebeam_wire::NodeId;
 use tokio::sync::mpsc;
 
-use crate::cluster::{Cluster, HOST, Node, NodeStorage, number, record, small_batches, wait_until, with_timeout};
+use crate::cluster::{HOST, Node, NodeStorage, TopicReplicas, number, record, small_batches, wait_until, with_timeout};
 
 const SINGLE_NODE: NodeId = NodeId(1);
 
@@ -65,7 +65,7 @@ impl Processor for Sum {
     }
 }
 
-async fn host(cluster: &Cluster, node: &Node, faults: &Arc<Faults>) -> Addr<ConsumerHost<Sum>> {
+async fn host(cluster: &TopicReplicas, node: &Node, faults: &Arc<Faults>) -> Addr<ConsumerHost<Sum>> {
     let names = (0..).map(|n| cluster.name(n));
     let faults = Arc::clone(faults);
     let args = ConsumerHostArgs {
@@ -80,7 +80,7 @@ async fn host(cluster: &Cluster, node: &Node, faults: &Arc<Faults>) -> Addr<Cons
     starter.spawn::<ConsumerHost<Sum>>(args).await.unwrap()
 }
 
-async fn send(cluster: &Cluster, numbers: std::ops::Range<u64>) {
+async fn send(cluster: &TopicReplicas, numbers: std::ops::Range<u64>) {
     let producer = cluster.producer("p", small_batches()).await;
     for n in numbers {
         producer.send_to(0, record(n)).await.unwrap();
@@ -100,7 +100,7 @@ async fn wait_for_sum(node: &Node, partition: usize, records: u64) {
 
 #[tokio::test]
 async fn each_record_counts_once() {
-    let cluster = Cluster::start(1, 1).await;
+    let cluster = TopicReplicas::start(1, 1).await;
     let node = &cluster.nodes[&SINGLE_NODE];
     let _host = host(&cluster, node, &Arc::default()).await;
     send(&cluster, 0..200).await;
@@ -111,7 +111,7 @@ async fn each_record_counts_once() {
 /// consumer.
 #[tokio::test]
 async fn each_record_counts_once_though_the_processor_fails_and_panics() {
-    let cluster = Cluster::start(1, 1).await;
+    let cluster = TopicReplicas::start(1, 1).await;
     let node = &cluster.nodes[&SINGLE_NODE];
     let faults = Arc::new(Faults { errors: AtomicU64::new(1), panics: AtomicU64::new(1) });
     let _host = host(&cluster, node, &faults).await;
@@ -124,7 +124,7 @@ async fn each_record_counts_once_though_the_processor_fails_and_panics() {
 /// second.
 #[tokio::test]
 async fn consumer_restarts_after_its_supervisor_gave_up() {
-    let cluster = Cluster::start(1, 1).await;
+    let cluster = TopicReplicas::start(1, 1).await;
     let node = &cluster.nodes[&SINGLE_NODE];
     let faults = Arc::new(Faults { errors: AtomicU64::new(5), panics: AtomicU64::new(0) });
     send(&cluster, 0..30).await;
@@ -136,7 +136,7 @@ async fn consumer_restarts_after_its_supervisor_gave_up() {
 /// Two hosts under one name, like those of a new leader and of an old one that doesn't know about it yet.
 #[tokio::test]
 async fn each_record_counts_once_though_two_consumers_run() {
-    let cluster = Cluster::start(1, 1).await;
+    let cluster = TopicReplicas::start(1, 1).await;
     let node = &cluster.nodes[&SINGLE_NODE];
     let one = host(&cluster, node, &Arc::default()).await;
     let other = host(&cluster, node, &Arc::default()).await;
@@ -153,7 +153,7 @@ async fn each_record_counts_once_though_two_consumers_run() {
 async fn records_are_processed_once_though_their_commit_is_refused_for_a_while() {
     let disk = MemDisk::new();
     let storage = NodeStorage { dir: "/node".into(), disk: Arc::new(disk.clone()) };
-    let cluster = Cluster::start_at(vec![storage], 1).await.unwrap();
+    let cluster = TopicReplicas::start_at(vec![storage], 1).await.unwrap();
     let node = &cluster.nodes[&SINGLE_NODE];
     send(&cluster, 0..10).await;
     // The commit fails because the disk is full. A waiting record shows that the node has noticed it.
@@ -206,7 +206,7 @@ impl Processor for Counter {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn consumer_moves_with_the_leader() {
-    let mut cluster = Cluster::start(3, 1).await;
+    let mut cluster = TopicReplicas::start(3, 1).await;
     for node in cluster.nodes.values() {
         host(&cluster, node, &Arc::default()).await;
     }
@@ -223,7 +223,7 @@ async fn consumer_moves_with_the_leader() {
 
 #[tokio::test]
 async fn host_takes_partitions_later_and_stops_all_when_it_ends() {
-    let cluster = Cluster::start(1, 2).await;
+    let cluster = TopicReplicas::start(1, 2).await;
     let node = &cluster.nodes[&SINGLE_NODE];
     let args = ConsumerHostArgs {
         consumer: "sum".to_owned(),
@@ -290,7 +290,7 @@ impl Pauses {
         (Self { seen: String::new(), idle_time, hangs: false, reports }, reported)
     }
 
-    async fn host(self, cluster: &Cluster, node: &Node) -> Addr<ConsumerHost<Self>> {
+    async fn host(self, cluster: &TopicReplicas, node: &Node) -> Addr<ConsumerHost<Self>> {
         let args = ConsumerHostArgs {
             consumer: "pauses".to_owned(),
             partitions: vec![(cluster.name(0), node.partitions[0].clone())],
@@ -315,7 +315,7 @@ const IDLE_TIME: Option<Duration> = Some(Duration::from_millis(20));
 
 #[tokio::test]
 async fn state_after_each_pause_is_committed() {
-    let cluster = Cluster::start(1, 1).await;
+    let cluster = TopicReplicas::start(1, 1).await;
     let node = &cluster.nodes[&SINGLE_NODE];
     let (pauses, _reported) = Pauses::new(IDLE_TIME);
     let _host = pauses.host(&cluster, node).await;
@@ -328,7 +328,7 @@ async fn state_after_each_pause_is_committed() {
 /// The leader dies after the side effect of a pause. The next one has a record to read, so it sees no pause itself.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn new_leader_repeats_a_pause_before_the_same_record() {
-    let mut cluster = Cluster::start(3, 1).await;
+    let mut cluster = TopicReplicas::start(3, 1).await;
     send(&cluster, 0..1).await;
     let (pauses, mut reported) = Pauses::new(IDLE_TIME);
     for node in cluster.nodes.values() {
@@ -353,7 +353,7 @@ async fn new_leader_repeats_a_pause_before_the_same_record() {
 /// A former leader's consumer still runs. Fails if it processes a record without the pause that another has committed.
 #[tokio::test]
 async fn consumer_follows_a_pause_that_another_one_has_committed() {
-    let cluster = Cluster::start(1, 1).await;
+    let cluster = TopicReplicas::start(1, 1).await;
     let node = &cluster.nodes[&SINGLE_NODE];
     let (former, mut reported) = Pauses::new(None);
     let _former = former.host(&cluster, node).await;

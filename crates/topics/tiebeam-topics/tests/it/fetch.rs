@@ -5,15 +5,15 @@ use tiebeam_topics::Offset;
 use tiebeam_topics::fetch::{FetchReply, FetchRequest, read_batches};
 use tiebeam_wire::{GroupId, NodeId};
 
-use crate::cluster::{Cluster, number, record, small_batches, with_timeout};
+use crate::cluster::{TopicReplicas, number, record, small_batches, with_timeout};
 
 const SINGLE_NODE: NodeId = NodeId(1);
 const NO_WAIT: Duration = Duration::ZERO;
 
 /// One partition on one node, with batches of 7 records and the answers of some lost, so that the log holds more than
 /// the partition kept.
-async fn cluster_with_records(records: u64) -> Cluster {
-    let cluster = Cluster::start(1, 1).await;
+async fn cluster_with_records(records: u64) -> TopicReplicas {
+    let cluster = TopicReplicas::start(1, 1).await;
     cluster.leader(0).await;
     cluster.mesh.lose_answers(Some(3));
     let producer = cluster.producer("p", small_batches()).await;
@@ -72,7 +72,7 @@ async fn fetch_at_the_end_waits_for_the_next_record() {
 
 #[tokio::test]
 async fn reader_asks_the_next_replica_when_one_is_down() {
-    let mut cluster = Cluster::start(3, 1).await;
+    let mut cluster = TopicReplicas::start(3, 1).await;
     let producer = cluster.producer("p", small_batches()).await;
     for n in 0..20 {
         producer.send(record(n)).await.unwrap();

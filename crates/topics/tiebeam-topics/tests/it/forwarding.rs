@@ -5,7 +5,7 @@ use std::time::Duration;
 use tiebeam_topics::batch::{BatchBuilder, EncodedBatch};
 use tiebeam_topics::partition::{AppendReply, Produce, ProduceReply};
 
-use crate::cluster::{Cluster, number, record};
+use crate::cluster::{TopicReplicas, number, record};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -29,7 +29,7 @@ fn offsets(replies: &[ProduceReply]) -> Vec<u64> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn batches_of_one_request_are_stored_in_order_and_once_although_its_answer_is_lost() {
-    let cluster = Cluster::start(1, 1).await;
+    let cluster = TopicReplicas::start(1, 1).await;
     cluster.leader(0).await;
     let topics = cluster.topics();
     let partition = &cluster.topic.partitions[0];
@@ -42,7 +42,7 @@ async fn batches_of_one_request_are_stored_in_order_and_once_although_its_answer
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn batch_without_a_producer_is_stored_once_although_its_answer_is_lost() {
-    let cluster = Cluster::start(1, 1).await;
+    let cluster = TopicReplicas::start(1, 1).await;
     cluster.leader(0).await;
     let topics = cluster.topics();
     let partition = &cluster.topic.partitions[0];

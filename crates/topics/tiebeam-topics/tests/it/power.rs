@@ -7,16 +7,16 @@ use tiebeam_storage::fault::{MemDisk, Moment};
 use tiebeam_topics::producer::ProducerConfig;
 use tiebeam_wire::NodeId;
 
-use crate::cluster::{Cluster, NodeStorage, number, record, with_timeout};
+use crate::cluster::{NodeStorage, TopicReplicas, number, record, with_timeout};
 
 const SINGLE_NODE: NodeId = NodeId(1);
 const RECORDS: u64 = 5;
 /// The number of simulated outcomes of each loss, which keep, lose or tear other unsynced bytes.
 const CRASHES: u64 = 3;
 
-async fn start(disk: &MemDisk) -> Option<Cluster> {
+async fn start(disk: &MemDisk) -> Option<TopicReplicas> {
     let storage = NodeStorage { dir: "/node".into(), disk: Arc::new(disk.clone()) };
-    Cluster::start_at(vec![storage], 1).await.ok()
+    TopicReplicas::start_at(vec![storage], 1).await.ok()
 }
 
 /// Publishes records one after the other until all are acknowledged or the power is gone; returns how many were

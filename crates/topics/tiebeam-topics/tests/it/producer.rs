@@ -7,14 +7,14 @@ use tiebeam_topics::producer::{Producer, ProducerConfig, ProducerError, SendErro
 use tiebeam_topics::settings::{TopicSettings, WhenFull};
 use tiebeam_wire::NodeId;
 
-use crate::cluster::{Cluster, number, record, small_batches, with_timeout};
+use crate::cluster::{TopicReplicas, number, record, small_batches, with_timeout};
 
 const SINGLE_NODE: NodeId = NodeId(1);
 
 /// Would fail if the partition did not recognise a batch that was sent again: every third answer is lost.
 #[tokio::test]
 async fn records_are_kept_once_and_in_order_though_answers_are_lost() {
-    let cluster = Cluster::start(1, 1).await;
+    let cluster = TopicReplicas::start(1, 1).await;
     cluster.leader(0).await;
     cluster.mesh.lose_answers(Some(3));
     let producer = cluster.producer("p", small_batches()).await;
@@ -34,7 +34,7 @@ async fn records_are_kept_once_and_in_order_though_answers_are_lost() {
 /// Fails if a refusal ends the producer, or makes it lose or repeat a record.
 #[tokio::test]
 async fn producer_reports_a_full_partition_and_continues_when_there_is_room() {
-    let cluster = Cluster::start(1, 1).await;
+    let cluster = TopicReplicas::start(1, 1).await;
     let settings = cluster.nodes[&SINGLE_NODE].partitions[0].read(|partition| partition.settings().clone());
     let mut halting = TopicSettings::default();
     halting.when_full = WhenFull::Halt;
@@ -60,7 +60,7 @@ async fn producer_reports_a_full_partition_and_continues_when_there_is_room() {
 
 #[tokio::test]
 async fn records_of_a_key_get_into_its_partition() {
-    let cluster = Cluster::start(1, 3).await;
+    let cluster = TopicReplicas::start(1, 3).await;
     let producer = cluster.producer("p", small_batches()).await;
     for n in 0..60_u64 {
         let key = Some(format!("key-{}", n % 10).into());
@@ -80,7 +80,7 @@ async fn records_of_a_key_get_into_its_partition() {
 
 #[tokio::test]
 async fn records_without_key_are_spread_round_robin() {
-    let cluster = Cluster::start(1, 3).await;
+    let cluster = TopicReplicas::start(1, 3).await;
     let producer = cluster.producer("p", small_batches()).await;
     for n in 0..30 {
         producer.send(record(n)).await.unwrap();
@@ -93,7 +93,7 @@ async fn records_without_key_are_spread_round_robin() {
 /// A producer crashes repeatedly with records in flight, and skips the stored ones after each restart.
 #[tokio::test]
 async fn restarted_producer_continues_where_it_stopped() {
-    let cluster = Cluster::start(1, 1).await;
+    let cluster = TopicReplicas::start(1, 1).await;
     cluster.mesh.lose_answers(Some(4));
     for run in 0..5 {
         let producer = cluster.producer("p", small_batches()).await;
@@ -113,7 +113,7 @@ async fn restarted_producer_continues_where_it_stopped() {
 
 #[tokio::test]
 async fn producer_whose_name_was_opened_again_is_fenced() {
-    let cluster = Cluster::start(1, 1).await;
+    let cluster = TopicReplicas::start(1, 1).await;
     let old = cluster.producer("p", small_batches()).await;
     old.send(record(0)).await.unwrap();
     with_timeout(old.flush()).await.unwrap();
@@ -132,7 +132,7 @@ async fn producer_whose_name_was_opened_again_is_fenced() {
 /// eleventh waits.
 #[tokio::test]
 async fn sender_waits_while_the_buffer_is_full() {
-    let cluster = Cluster::start(1, 1).await;
+    let cluster = TopicReplicas::start(1, 1).await;
     cluster.leader(0).await;
     cluster.mesh.cut_off(SINGLE_NODE);
     let producer = cluster.producer("p", ProducerConfig { buffer_records_max: 10, ..small_batches() }).await;
@@ -149,7 +149,7 @@ async fn sender_waits_while_the_buffer_is_full() {
 }
 
 /// Returns a producer that lingers for longer than a test takes, after its first batch.
-async fn lingering(cluster: &Cluster, name: &str, config: ProducerConfig) -> Producer {
+async fn lingering(cluster: &TopicReplicas, name: &str, config: ProducerConfig) -> Producer {
     let producer = cluster.producer(name, config).await.with_linger(Duration::from_hours(1));
     // The first record follows no batch.
     with_timeout(producer.send_with_receipt(None, record(0)).await.unwrap().wait()).await.unwrap();
@@ -158,7 +158,7 @@ async fn lingering(cluster: &Cluster, name: &str, config: ProducerConfig) -> Pro
 
 #[tokio::test]
 async fn lingering_ends_with_a_full_batch_or_buffer() {
-    let cluster = Cluster::start(1, 1).await;
+    let cluster = TopicReplicas::start(1, 1).await;
     let usual = ProducerConfig::default;
     let configs =
         [ProducerConfig { batch_records_max: 5, ..usual() }, ProducerConfig { buffer_records_max: 5, ..usual() }];
@@ -176,7 +176,7 @@ async fn lingering_ends_with_a_full_batch_or_buffer() {
 
 #[tokio::test]
 async fn lingering_ends_when_callers_wait_for_room() {
-    let cluster = Cluster::start(1, 1).await;
+    let cluster = TopicReplicas::start(1, 1).await;
     let config = ProducerConfig { batch_bytes_max: 1_000, buffer_bytes_max: 1_000, ..ProducerConfig::default() };
     let producer = lingering(&cluster, "p", config).await;
     let sends = (0..4).map(|_| producer.send(Record::new(vec![0; 600])));
@@ -185,7 +185,7 @@ async fn lingering_ends_when_callers_wait_for_room() {
 
 #[tokio::test]
 async fn lingering_ends_on_request_for_the_records_before_it() {
-    let cluster = Cluster::start(1, 1).await;
+    let cluster = TopicReplicas::start(1, 1).await;
     let producer = lingering(&cluster, "p", ProducerConfig::default()).await;
     let receipt = producer.send_with_receipt(None, record(1)).await.unwrap();
     producer.send_now();
@@ -198,7 +198,7 @@ async fn lingering_ends_on_request_for_the_records_before_it() {
 
 #[tokio::test]
 async fn lingering_ends_when_its_time_is_over() {
-    let cluster = Cluster::start(1, 1).await;
+    let cluster = TopicReplicas::start(1, 1).await;
     let time = Duration::from_millis(300);
     let producer = cluster.producer("p", ProducerConfig::default()).await.with_linger(time);
     with_timeout(producer.appended(0)).await.unwrap();
@@ -211,7 +211,7 @@ async fn lingering_ends_when_its_time_is_over() {
 
 #[tokio::test]
 async fn buffered_bytes_are_limited() {
-    let cluster = Cluster::start(1, 1).await;
+    let cluster = TopicReplicas::start(1, 1).await;
     cluster.leader(0).await;
     cluster.mesh.cut_off(SINGLE_NODE);
     let config = ProducerConfig { buffer_bytes_max: 10_000, batch_bytes_max: 5_000, ..small_batches() };
@@ -225,7 +225,7 @@ async fn buffered_bytes_are_limited() {
 /// Would fail if records released their reserved bytes before they are acknowledged.
 #[tokio::test]
 async fn bytes_in_flight_count_as_buffered() {
-    let cluster = Cluster::start(1, 1).await;
+    let cluster = TopicReplicas::start(1, 1).await;
     // An attempt must be able to succeed in this time, also on a busy machine.
     let attempt_timeout = Duration::from_millis(500);
     let config =
@@ -249,7 +249,7 @@ async fn bytes_in_flight_count_as_buffered() {
 
 #[tokio::test]
 async fn record_beyond_a_limit_is_refused_and_others_follow() {
-    let cluster = Cluster::start(1, 1).await;
+    let cluster = TopicReplicas::start(1, 1).await;
     let producer = cluster.producer("p", ProducerConfig { batch_bytes_max: 1_000, ..small_batches() }).await;
     let large = Record { value: Some(vec![7; 1_000].into()), ..Record::default() };
     let refused = producer.send(large).await;
@@ -263,7 +263,7 @@ async fn record_beyond_a_limit_is_refused_and_others_follow() {
 /// twice.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn records_survive_leader_crashes() {
-    let mut cluster = Cluster::start(3, 1).await;
+    let mut cluster = TopicReplicas::start(3, 1).await;
     let producer = cluster.producer("p", small_batches()).await;
     for n in 0..600 {
         producer.send(record(n)).await.unwrap();
@@ -283,7 +283,7 @@ async fn records_survive_leader_crashes() {
 /// Fails if a call waits for earlier ones that nobody polls at the moment, as it would have to for an order among them.
 #[tokio::test]
 async fn loop_over_buffered_calls_can_send_records_itself() {
-    let cluster = Cluster::start(1, 1).await;
+    let cluster = TopicReplicas::start(1, 1).await;
     let producer = cluster.producer("p", ProducerConfig::default()).await;
     let mut sent = futures::stream::iter(0..1_000).map(|n| producer.send(record(n))).buffered(16).enumerate();
     while let Some((count, result)) = with_timeout(sent.next()).await {

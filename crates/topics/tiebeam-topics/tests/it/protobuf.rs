@@ -16,7 +16,7 @@ use tiebeam_wire::{NodeId, Role};
 use tiebeam_world::error_chain;
 use tokio::sync::mpsc;
 
-use crate::cluster::{Cluster, TOPIC, with_timeout};
+use crate::cluster::{TOPIC, TopicReplicas, with_timeout};
 
 #[derive(Clone, PartialEq, prost::Message)]
 struct Order {
@@ -43,15 +43,15 @@ const GOLDEN: [&[u8]; 3] =
     [b"\n\x04pear\x10\x02", b"\0\0\0\0\x01\0\n\x04pear\x10\x02", b"\0\0\0\0\x01\x04\x02\x04\n\x04pear\x10\x02"];
 
 /// Starts a node. Its partition 0 is the topic, and partition 1 has the dead letters.
-async fn start() -> (Cluster, Topics) {
-    let cluster = Cluster::start(1, 2).await;
+async fn start() -> (TopicReplicas, Topics) {
+    let cluster = TopicReplicas::start(1, 2).await;
     let client = Client::new(cluster.mesh.of(NodeId(99), Role::Edge));
     let host = Arc::new(Host(cluster.topic.clone()));
     let topics = Topics::new(client, Arc::new(cluster.mesh.clone()), host.clone(), host, "test".to_owned());
     (cluster, topics)
 }
 
-async fn values(cluster: &Cluster, partition: usize, count: usize) -> Vec<Option<Bytes>> {
+async fn values(cluster: &TopicReplicas, partition: usize, count: usize) -> Vec<Option<Bytes>> {
     cluster.read(partition, count).await.into_iter().map(|record| record.value).collect()
 }
 

@@ -12,12 +12,12 @@ use tiebeam_topics::group::{AnnouncedMember, Coordinator, JoinError, Member};
 use tiebeam_topics::{Cursor, Offset, ReadOptions, Topics};
 use tiebeam_wire::{NodeId, Role};
 
-use crate::cluster::{Cluster, StaticCatalog, TOPIC, record, small_batches, wait_until, with_timeout};
+use crate::cluster::{StaticCatalog, TOPIC, TopicReplicas, record, small_batches, wait_until, with_timeout};
 
 /// Fails if a reader gets an empty page, and so believes that it has seen all acknowledged records.
 #[tokio::test]
 async fn read_fails_if_only_a_replica_that_is_behind_answers() {
-    let cluster = Cluster::start(3, 1).await;
+    let cluster = TopicReplicas::start(3, 1).await;
     let leader = cluster.leader(0).await;
     let (id, follower) = cluster.nodes.iter().find(|(id, _)| **id != leader).unwrap();
     cluster.mesh.cut_off(*id);
@@ -44,7 +44,7 @@ async fn read_fails_if_only_a_replica_that_is_behind_answers() {
 /// The bytes are in headers, which the page itself doesn't count, so its length shows what was decoded.
 #[tokio::test]
 async fn read_decodes_no_more_compressed_batches_than_its_limit_takes() {
-    let cluster = Cluster::start(1, 1).await;
+    let cluster = TopicReplicas::start(1, 1).await;
     let producer = cluster.producer("p", small_batches()).await.with_compression(Compression::Lz4);
     for n in 0..20 {
         producer.send(record(n).with_header("large", vec![0; 30_000])).await.unwrap();
@@ -62,7 +62,7 @@ async fn read_decodes_no_more_compressed_batches_than_its_limit_takes() {
 #[tokio::test]
 async fn page_is_full_wherever_it_begins_and_ends_within_batches() {
     const RECORDS: u64 = 20;
-    let cluster = Cluster::start(1, 1).await;
+    let cluster = TopicReplicas::start(1, 1).await;
     let producer = cluster.producer("p", small_batches()).await;
     for n in 0..RECORDS {
         producer.send(record(n)).await.unwrap();

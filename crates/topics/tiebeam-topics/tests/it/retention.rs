@@ -5,7 +5,7 @@ use tiebeam_topics::partition::{Command, Partition};
 use tiebeam_topics::producer::ProducerConfig;
 use tiebeam_wire::NodeId;
 
-use crate::cluster::{Cluster, number, record, wait_until, with_timeout};
+use crate::cluster::{TopicReplicas, number, record, wait_until, with_timeout};
 
 /// Returns the numbers of all records in a replica's own log.
 async fn stored_numbers(group: &Group<Partition>) -> Vec<u64> {
@@ -33,7 +33,7 @@ async fn until_purged(group: &Group<Partition>) {
 /// a node that starts again lacks any.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn old_records_leave_the_disk_and_every_replica_has_the_others() {
-    let mut cluster = Cluster::start(3, 1).await;
+    let mut cluster = TopicReplicas::start(3, 1).await;
     let config = ProducerConfig { batch_records_max: 1, ..ProducerConfig::default() };
     let producer = cluster.producer("p", config).await;
     let leader = cluster.leader(0).await;

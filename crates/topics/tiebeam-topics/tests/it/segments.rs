@@ -19,7 +19,7 @@ use tiebeam_topics::partition::{
 use tiebeam_topics::settings::{TopicSettings, WhenFull};
 use tiebeam_wire::NodeId;
 
-use crate::cluster::{Cluster, NodeStorage, wait_until, with_timeout};
+use crate::cluster::{NodeStorage, TopicReplicas, wait_until, with_timeout};
 use crate::mesh::Mesh;
 
 const NODES: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
@@ -29,16 +29,16 @@ fn at(offset: u64) -> Offset {
 }
 
 /// Starts a node on each of `disks`, with segments of about 20 records.
-async fn start(disks: &[MemDisk]) -> Option<Cluster> {
+async fn start(disks: &[MemDisk]) -> Option<TopicReplicas> {
     let storage = |disk: &MemDisk| NodeStorage { dir: "/node".into(), disk: Arc::new(disk.clone()) };
-    let cluster = Cluster::start_at(disks.iter().map(storage).collect(), 1).await.ok()?;
+    let cluster = TopicReplicas::start_at(disks.iter().map(storage).collect(), 1).await.ok()?;
     let mut settings = TopicSettings::default();
     settings.segment_bytes_max = 22_000;
     cluster.settings.set(settings);
     Some(cluster)
 }
 
-async fn leader(cluster: &Cluster) -> Group<Partition> {
+async fn leader(cluster: &TopicReplicas) -> Group<Partition> {
     cluster.nodes[&with_timeout(cluster.leader(0)).await].partitions[0].clone()
 }
 
@@ -316,7 +316,7 @@ async fn compaction_ends_the_halt_of_a_partition() {
 }
 
 /// Starts three nodes that have the records up to offset 60 in their segments. The first record is `first`.
-async fn start_with_segments(disks: &[MemDisk; 3], first: bytes::Bytes) -> (Cluster, Group<Partition>) {
+async fn start_with_segments(disks: &[MemDisk; 3], first: bytes::Bytes) -> (TopicReplicas, Group<Partition>) {
     let cluster = start(disks).await.unwrap();
     let mut settings = TopicSettings::clone(&cluster.settings.get());
     settings.index_interval_bytes = 1_000;
@@ -330,7 +330,7 @@ async fn start_with_segments(disks: &[MemDisk; 3], first: bytes::Bytes) -> (Clus
 }
 
 /// Lets all nodes move the records before `end` to their segments.
-async fn move_all(cluster: &Cluster, end: u64) {
+async fn move_all(cluster: &TopicReplicas, end: u64) {
     for node in cluster.nodes.values() {
         wait_until(&node.partitions[0], |partition| partition.end() == at(end)).await;
         assert!(node.partitions[0].shorten_log().await);
@@ -338,7 +338,7 @@ async fn move_all(cluster: &Cluster, end: u64) {
 }
 
 /// Waits until no log has the entries that follow offset 60. A leader keeps them while it tries to send them.
-async fn until_purged(cluster: &Cluster) {
+async fn until_purged(cluster: &TopicReplicas) {
     let purged = async {
         while cluster.nodes.values().any(|node| node.partitions[0].commands(90, 1).is_ok()) {
             tiebeam_world::sleep(Duration::from_millis(5)).await;
@@ -455,7 +455,7 @@ async fn outdated_replica_replaces_its_segments_before_it_takes_compacted_ones()
 }
 
 /// Compacts all replicas but the first, which so resembles an older copy of its disk. Then stores the compaction point.
-async fn compact_all_but_the_first(cluster: &Cluster) {
+async fn compact_all_but_the_first(cluster: &TopicReplicas) {
     let mut settings = TopicSettings::clone(&cluster.settings.get());
     settings.retention.compact = true;
     cluster.settings.set(settings);

@@ -9,7 +9,7 @@ use tiebeam_topics::fetch::read_batches;
 use tiebeam_topics::producer::{ProducerConfig, ProducerError, SendError};
 use tiebeam_topics::settings::TopicSettings;
 
-use crate::cluster::{Cluster, number, record, with_timeout};
+use crate::cluster::{TopicReplicas, number, record, with_timeout};
 
 fn settings(change: impl FnOnce(&mut TopicSettings)) -> Arc<TopicSettings> {
     let mut settings = TopicSettings::default();
@@ -19,7 +19,7 @@ fn settings(change: impl FnOnce(&mut TopicSettings)) -> Arc<TopicSettings> {
 
 #[tokio::test]
 async fn producer_compresses_with_its_codec_unless_the_topic_names_one() {
-    let cluster = Cluster::start(1, 1).await;
+    let cluster = TopicReplicas::start(1, 1).await;
     let producer = cluster.producer("p", ProducerConfig::default()).await.with_compression(Compression::Lz4);
     for (n, compression) in (0..).zip([None, Some(Compression::Zstd), Some(Compression::None)]) {
         producer.set_settings(settings(|settings| settings.compression = compression));
@@ -35,7 +35,7 @@ async fn producer_compresses_with_its_codec_unless_the_topic_names_one() {
 /// Fails if the memory of a reader grows with how well the records compress.
 #[tokio::test]
 async fn readers_get_few_batches_that_compress_very_well() {
-    let cluster = Cluster::start(1, 1).await;
+    let cluster = TopicReplicas::start(1, 1).await;
     let producer = cluster.producer("p", ProducerConfig::default()).await.with_compression(Compression::Zstd);
     for _ in 0..5 {
         producer.send(Record::new(vec![0; 200_000])).await.unwrap();
@@ -51,7 +51,7 @@ async fn readers_get_few_batches_that_compress_very_well() {
 /// Fails if a refused record leaves a gap in the producer's sequence, or if a lowered limit stops the producer.
 #[tokio::test]
 async fn records_beyond_the_limits_of_the_topic_are_refused_and_others_follow() {
-    let cluster = Cluster::start(1, 1).await;
+    let cluster = TopicReplicas::start(1, 1).await;
     let group = &cluster.nodes[&cluster.leader(0).await].partitions[0];
     let producer = cluster.producer("p", ProducerConfig::default()).await;
     let small = settings(|settings| settings.batch_bytes_max = 1_000);

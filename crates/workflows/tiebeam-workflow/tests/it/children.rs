@@ -6,7 +6,7 @@ use bytes::Bytes;
 use tiebeam_wire::NodeId;
 use tiebeam_workflow::{ChildWorkflow, Config, Registry, Retry, Status, StepError, WorkflowError};
 
-use crate::cluster::{CLIENT, Cluster, NODES};
+use crate::cluster::{CLIENT, Engines, NODES};
 
 const WAIT: Duration = Duration::from_secs(60);
 
@@ -47,7 +47,7 @@ fn registry() -> Registry {
 #[tokio::test]
 async fn children_complete_despite_a_node_failure_and_a_running_limit_of_one() {
     let config = Config { running_max: 1, ..Config::default() };
-    let mut cluster = Cluster::start_with(registry(), config).await;
+    let mut cluster = Engines::start_with(registry(), config).await;
     let workflows = cluster.workflows();
     for n in 0..40 {
         workflows.start(&format!("p{n}"), "parent", "2").await.unwrap();
@@ -77,7 +77,7 @@ const PARENT: &str = r#"{"StartAt":"Start","States":{"Start":{"Type":"Task","End
 /// Fails if the definition of a child isn't found, if its result is lost, or if its error doesn't reach the parent.
 #[tokio::test]
 async fn definition_starts_another_one_and_uses_its_output() {
-    let cluster = Cluster::start(Registry::new()).await;
+    let cluster = Engines::start(Registry::new()).await;
     let workflows = cluster.workflows();
     let add = r#"{"StartAt":"Add","States":{"Add":{"Type":"Pass","End":true,
         "Parameters":{"n.$":"States.MathAdd($.n, 1)"}}}}"#;
@@ -100,7 +100,7 @@ async fn definition_starts_another_one_and_uses_its_output() {
 /// Fails if a fork repeats steps of the history that it keeps, or accepts another input.
 #[tokio::test]
 async fn instance_is_forked_from_an_event_of_its_history() {
-    let cluster = Cluster::start(registry()).await;
+    let cluster = Engines::start(registry()).await;
     let workflows = cluster.workflows();
     workflows.start("first", "sequence", "no").await.unwrap();
     while workflows.wait("first", WAIT).await.unwrap().unwrap().view.status != Status::Failed {}
@@ -128,7 +128,7 @@ async fn instance_is_forked_from_an_event_of_its_history() {
 /// Fails if the second parent succeeds with the result of the first one's child.
 #[tokio::test]
 async fn name_of_a_child_that_has_ended_is_refused() {
-    let cluster = Cluster::start(Registry::new()).await;
+    let cluster = Engines::start(Registry::new()).await;
     let workflows = cluster.workflows();
     workflows.deploy("add", r#"{"StartAt":"S","States":{"S":{"Type":"Succeed"}}}"#).await.unwrap();
     workflows.deploy("parent", &PARENT.replace(r#""Input":"#, r#""Name":"once","Input":"#)).await.unwrap();
@@ -145,7 +145,7 @@ async fn name_of_a_child_that_has_ended_is_refused() {
 /// Fails if a task takes the child that its own first attempt started for that of another task.
 #[tokio::test]
 async fn named_child_is_found_again_when_its_parent_is_retried() {
-    let cluster = Cluster::start(Registry::new()).await;
+    let cluster = Engines::start(Registry::new()).await;
     let workflows = cluster.workflows();
     workflows.deploy("add", r#"{"StartAt":"F","States":{"F":{"Type":"Fail","Cause":"a: b"}}}"#).await.unwrap();
     workflows.deploy("parent", &PARENT.replace(r#""Input":"#, r#""Name":"once","Input":"#)).await.unwrap();
@@ -165,7 +165,7 @@ async fn named_child_is_found_again_when_its_parent_is_retried() {
 /// Fails if a parent takes the result of an older workflow that has the id of its child.
 #[tokio::test]
 async fn code_does_not_adopt_a_child_that_is_older_than_itself() {
-    let cluster = Cluster::start(registry()).await;
+    let cluster = Engines::start(registry()).await;
     let workflows = cluster.workflows();
     workflows.start("p/a/1", "child", "old").await.unwrap();
     // A smaller difference could come from the clocks.
@@ -179,7 +179,7 @@ async fn code_does_not_adopt_a_child_that_is_older_than_itself() {
 /// Fails if a child is recorded as older than its parent: after a failover the parent would refuse it.
 #[tokio::test]
 async fn child_in_code_is_not_older_than_its_parent_although_the_clock_lags() {
-    let cluster = Cluster::start(registry()).await;
+    let cluster = Engines::start(registry()).await;
     cluster.mesh.clock(CLIENT).set_agreed(tiebeam_world::wall_clock_ms() - 50_000);
     let workflows = cluster.workflows_on(NodeId(98));
     workflows.start("p", "sequence", "2").await.unwrap();

@@ -24,7 +24,7 @@ struct Node {
 }
 
 /// Three nodes, each with a replica and an engine of every partition.
-pub(crate) struct Cluster {
+pub(crate) struct Engines {
     pub(crate) mesh: Mesh,
     registry: Arc<Registry>,
     config: Config,
@@ -36,7 +36,7 @@ fn group_of(partition: u32) -> GroupId {
     GroupId(100 + u64::from(partition))
 }
 
-impl Cluster {
+impl Engines {
     pub(crate) async fn start(registry: Registry) -> Self {
         Self::start_with(registry, Config::default()).await
     }

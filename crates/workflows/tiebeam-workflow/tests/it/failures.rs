@@ -8,13 +8,13 @@ use tiebeam_wire::ClusterVersion;
 use tiebeam_workflow::typed::Workflow;
 use tiebeam_workflow::{Failure, OperateError, Registry, Status};
 
-use crate::cluster::Cluster;
+use crate::cluster::Engines;
 
 const WAIT: Duration = Duration::from_secs(60);
 
 #[tokio::test]
 async fn error_and_cause_come_back_unchanged() {
-    let cluster = Cluster::start(Registry::new()).await;
+    let cluster = Engines::start(Registry::new()).await;
     let workflows = cluster.workflows();
     let long = "frame ".repeat(5_000);
     let cases = [(Some("Out of stock"), "shelf 4"), (None, "Declined"), (None, "a: b"), (Some("Crashed"), &*long)];
@@ -39,7 +39,7 @@ async fn stop_ends_a_stuck_instance_unless_it_has_compensations() {
         }
         Ok(vec![0; 1_000_000].into())
     });
-    let cluster = Cluster::start(registry).await;
+    let cluster = Engines::start(registry).await;
     let workflows = cluster.workflows();
     for id in ["plain", "undo"] {
         workflows.start(id, "large", id).await.unwrap();
@@ -64,7 +64,7 @@ const SLEEP: &str = r#"{"StartAt":"W","States":{"W":{"Type":"Wait","Seconds":360
 /// The limits of AWS Step Functions, with the characters that take the most bytes.
 #[tokio::test]
 async fn stop_keeps_the_longest_error_and_cause() {
-    let cluster = Cluster::start(Registry::new()).await;
+    let cluster = Engines::start(Registry::new()).await;
     let workflows = cluster.workflows();
     workflows.deploy("sleep", SLEEP).await.unwrap();
     let cases = [("Late".to_owned(), "a: b".to_owned()), ("\u{1} ".repeat(128), "\u{1}".repeat(32_768))];
@@ -88,7 +88,7 @@ async fn stop_keeps_the_longest_error_and_cause() {
 /// Fails if a core of an older release could get an instance whose definition it can't read.
 #[tokio::test]
 async fn newer_syntax_is_deployed_only_after_the_upgrade() {
-    let cluster = Cluster::start(Registry::new()).await;
+    let cluster = Engines::start(Registry::new()).await;
     let newer = r#"{"StartAt":"P","States":{"P":{"Type":"Pass","OutputPath":"$.a.[0]","End":true}}}"#;
     cluster.mesh.set_cluster_version(ClusterVersion::V2);
     let refused = cluster.workflows().deploy("newer", newer).await.unwrap_err().to_string();

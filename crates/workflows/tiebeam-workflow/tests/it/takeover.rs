@@ -8,7 +8,7 @@ use tiebeam_workflow::{
     Counts, NewInstance, Registry, Retry, Started, Status, StepCall, StepError, Wf, WorkflowError, Workflows,
 };
 
-use crate::cluster::Cluster;
+use crate::cluster::Engines;
 
 type Effects = Arc<Mutex<BTreeMap<String, u32>>>;
 
@@ -64,7 +64,7 @@ async fn outcome_is_exact_although_leaders_die() {
     let mut registry = Registry::new();
     let seen = effects.clone();
     registry.register("rebook", move |wf, input| rebook(wf, input, seen.clone()));
-    let mut cluster = Cluster::start(registry).await;
+    let mut cluster = Engines::start(registry).await;
     let workflows = cluster.workflows();
 
     let first = workflows.start_many((0..LINES / 2).map(line).collect()).await;
