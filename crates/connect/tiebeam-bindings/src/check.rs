@@ -8,21 +8,25 @@ use tiebeam_wire::{ClusterVersion, UpgradeNeeded};
 use tiebeam_workflow::binding::{TaskName, is_placeholder_name, pattern_problem};
 use tiebeam_workflow::limits::ACTIVITY_NAME_BYTES_MAX;
 
+use crate::invalid::{InvalidEntry, Mistake};
 use crate::{keys, topics};
 
 /// Returns the first problem of all entries of a cluster.
-pub(crate) fn check(all: &Bindings) -> Result<(), String> {
+pub(crate) fn check(all: &Bindings) -> Result<(), InvalidEntry> {
     for (pattern, binding) in &all.bindings {
-        let checked = pattern_problem(pattern).map_or_else(|| check_binding(binding, all), Err);
-        checked.map_err(|problem| format!("binding {pattern:?} is not valid: {problem}"))?;
+        let checked = match pattern_problem(pattern) {
+            Some(reason) => Err(Mistake::Pattern { reason }),
+            None => check_binding(binding, all),
+        };
+        checked.map_err(|cause| InvalidEntry::Binding { pattern: pattern.clone(), cause })?;
     }
 
     for (name, connection) in &all.connections {
-        check_connection(name, connection).map_err(|problem| format!("connection {name:?} is not valid: {problem}"))?;
+        check_connection(name, connection).map_err(|cause| InvalidEntry::Connection { name: name.clone(), cause })?;
     }
 
     match all.substitutions.keys().find(|name| !is_placeholder_name(name)) {
-        Some(name) => Err(format!("substitution {name:?} is not valid: write NAME for ${{NAME}}")),
+        Some(name) => Err(InvalidEntry::Substitution { name: name.clone() }),
         None => Ok(()),
     }
 }
@@ -37,94 +41,92 @@ pub(crate) fn check_version(entries: &Bindings, version: ClusterVersion) -> Resu
     Ok(())
 }
 
-fn check_binding(binding: &Binding, all: &Bindings) -> Result<(), String> {
-    let connection = binding.connection.as_ref().map(|name| {
-        all.connections.get(name).ok_or_else(|| format!("it uses the connection {name:?}, which would be missing"))
-    });
+fn check_binding(binding: &Binding, all: &Bindings) -> Result<(), Mistake> {
+    let connection = binding
+        .connection
+        .as_ref()
+        .map(|name| all.connections.get(name).ok_or_else(|| Mistake::MissingConnection { name: name.clone() }));
     let connection = connection.transpose()?;
     let has_key = connection.and_then(|found| found.auth.as_ref()).is_some_and(ConnectionAuth::is_for_storage);
 
     match &binding.to {
-        BindingTarget::Storage(_) if !has_key => {
-            Err("a storage needs a connection with auth.access_key, auth.session_key or auth = \"aws_environment\""
-                .to_owned())
-        }
+        BindingTarget::Storage(_) if !has_key => Err(Mistake::MissingAccessKey),
         BindingTarget::Storage(storage) => {
             if let Some(bucket) = &storage.bucket {
                 check_name("bucket", &example(bucket)?, 63)?;
             }
             check_url(&storage.endpoint)
         }
-        _ if has_key => Err("only a storage takes a connection with an access key".to_owned()),
+        _ if has_key => Err(Mistake::UnusedAccessKey),
         BindingTarget::Url(url) => check_url(&example(url)?),
         BindingTarget::Service(service) => {
             let service = example(service)?;
             let (name, path) = service.split_once('/').unwrap_or((&service, ""));
-            format!("/{path}").parse::<Uri>().map_err(|error| format!("the path of the service has an {error}"))?;
+            format!("/{path}").parse::<Uri>().map_err(Mistake::ServicePath)?;
             check_name("service", name, tiebeam_api::deployment::NAME_BYTES_MAX)
         }
-        _ if connection.is_some() => Err("only a URL, a service and a storage take a connection".to_owned()),
+        _ if connection.is_some() => Err(Mistake::UnusedConnection),
         BindingTarget::Activity(name) => check_name("activity", &example(name)?, ACTIVITY_NAME_BYTES_MAX),
         BindingTarget::Topic(name) => {
             let name = example(name)?;
-            check_name("topic", &name, 249).and_then(|()| topics::check_writable(&name))
+            check_name("topic", &name, 249)?;
+            Ok(topics::check_writable(&name)?)
         }
         BindingTarget::Key(key) => {
             let key = keys::fill(key, |_| Ok("a".to_owned()))?;
-            keys::check_writable(&example(&key)?)
+            Ok(keys::check_writable(&example(&key)?)?)
         }
-        other => Err(format!("this node doesn't know the target {other}")),
+        other => Err(Mistake::UnknownTarget { target: other.to_string() }),
     }
 }
 
 /// Returns the text of a target for some task.
-fn example(target: &str) -> Result<String, String> {
-    let filled = TaskName { service: "a".into(), action: "a".into(), name: "a".into() }.fill(target)?;
+fn example(target: &str) -> Result<String, Mistake> {
+    let task = TaskName { service: "a".into(), action: "a".into(), name: "a".into() };
+    let filled = task.fill(target).map_err(|reason| Mistake::Placeholder { reason })?;
     if filled.contains(['{', '}']) {
-        return Err("its target has an unknown placeholder; there are {service}, {action} and {name}".to_owned());
+        return Err(Mistake::UnknownPlaceholder);
     }
     Ok(filled)
 }
 
-pub(crate) fn check_name(noun: &str, name: &str, bytes_max: usize) -> Result<(), String> {
+pub(crate) fn check_name(noun: &'static str, name: &str, bytes_max: usize) -> Result<(), Mistake> {
     let is_legal = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
     if (1..=bytes_max).contains(&name.len()) && name.bytes().all(is_legal) && !name.starts_with('.') {
         return Ok(());
     }
-    Err(format!("the name of the {noun} must have 1 to {bytes_max} letters, digits, dots, hyphens or underscores"))
+    Err(Mistake::Name { noun, bytes_max })
 }
 
-fn check_url(url: &str) -> Result<(), String> {
-    let url: Uri = url.parse().map_err(|error| format!("its URL is malformed: {error}"))?;
+fn check_url(url: &str) -> Result<(), Mistake> {
+    let url: Uri = url.parse().map_err(Mistake::MalformedUrl)?;
     match (url.scheme_str(), url.authority()) {
-        (Some("http" | "https"), Some(authority)) if authority.as_str().contains('@') => {
-            Err("its URL has a user; give the credentials in a connection".to_owned())
-        }
+        (Some("http" | "https"), Some(authority)) if authority.as_str().contains('@') => Err(Mistake::UserInUrl),
         (Some("http" | "https"), Some(_)) => Ok(()),
-        _ => Err("its URL doesn't begin with http:// or https://".to_owned()),
+        _ => Err(Mistake::UrlScheme),
     }
 }
 
-fn check_connection(name: &str, connection: &Connection) -> Result<(), String> {
+fn check_connection(name: &str, connection: &Connection) -> Result<(), Mistake> {
     check_name("connection", name, 64)?;
-    AllowedHosts::new(&connection.hosts).map_err(|error| error.to_string())?;
+    AllowedHosts::new(&connection.hosts)?;
 
     for header in connection.headers.keys().chain(connection.secrets.keys()) {
-        HeaderName::try_from(header).map_err(|_| format!("{header:?} is not the name of a header"))?;
+        HeaderName::try_from(header).map_err(|_| Mistake::HeaderName { header: header.clone() })?;
     }
     if let Some((header, _)) = connection.headers.iter().find(|(_, value)| HeaderValue::try_from(*value).is_err()) {
-        return Err(format!("the header {header} has a control character"));
+        return Err(Mistake::HeaderValue { header: header.clone() });
     }
     if connection.secret_paths().any(|path| !path.starts_with(SECRETS_PREFIX)) {
-        return Err(format!("each secret must be the path of a setting below {SECRETS_PREFIX}, not the secret itself"));
+        return Err(Mistake::SecretPath);
     }
 
     let request_parts = [&connection.headers, &connection.secrets, &connection.query_secrets];
     match &connection.auth {
         Some(ConnectionAuth::Oauth { url, .. }) => check_url(url),
-        Some(ConnectionAuth::Basic { user, .. }) if user.contains(':') => Err("its user has a colon".to_owned()),
+        Some(ConnectionAuth::Basic { user, .. }) if user.contains(':') => Err(Mistake::ColonInUser),
         Some(auth) if auth.is_for_storage() && request_parts.iter().any(|given| !given.is_empty()) => {
-            Err("a connection with an access key has no headers or parameters".to_owned())
+            Err(Mistake::HeadersWithAccessKey)
         }
         _ => Ok(()),
     }
@@ -165,7 +167,7 @@ mod tests {
             (connection(r#"{"hosts":["https://a.example"]}"#), "is not a host"),
             (r#"{"substitutions":{"${a}":"b"}}"#.to_owned(), "write NAME"),
         ] {
-            let problem = check(&serde_json::from_str(&entries).unwrap()).unwrap_err();
+            let problem = check(&serde_json::from_str(&entries).unwrap()).unwrap_err().to_string();
             assert!(problem.contains(expected) && !problem.contains("hunter2"), "{entries}: {problem}");
         }
     }

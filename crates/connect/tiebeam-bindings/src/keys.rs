@@ -2,8 +2,11 @@
 
 mod attributes;
 mod decimal;
+mod error;
 mod expressions;
 mod receipts;
+
+use std::fmt::Display;
 
 use serde_json::json;
 use tiebeam_api::RESERVED_PREFIXES;
@@ -16,27 +19,28 @@ use tiebeam_workflow::TaskError;
 use tiebeam_workflow::binding::incomplete_key;
 
 use self::attributes::{normalized, spelled_for_sdk};
+pub(crate) use self::error::{ItemError, ReservedKey};
 use self::expressions::Expressions;
 pub(crate) use self::receipts::Receipts;
 use crate::task::{BoundTask, binding_failed, failed, plain_text};
 
 /// Replaces each `{Key.ATTRIBUTE}` in the key of a binding.
-pub(crate) fn fill(key: &str, attribute: impl Fn(&str) -> Result<String, String>) -> Result<String, String> {
+pub(crate) fn fill(key: &str, attribute: impl Fn(&str) -> Result<String, ItemError>) -> Result<String, ItemError> {
     let mut pieces = key.split("{Key.");
     let first = pieces.next().unwrap_or_default().to_owned();
     if first.len() == key.len() {
-        return Err("its key has no {Key.ATTRIBUTE}, so all items would be one".to_owned());
+        return Err(ItemError::NoPlaceholder);
     }
     pieces.try_fold(first, |filled, piece| {
-        let (name, rest) = piece.split_once('}').ok_or("its key has a { without a }")?;
+        let (name, rest) = piece.split_once('}').ok_or(ItemError::UnclosedPlaceholder)?;
         Ok(format!("{filled}{}{rest}", attribute(name)?))
     })
 }
 
 /// Refuses the keys of the cluster itself, and those of settings, which include secrets.
-pub(crate) fn check_writable(key: &str) -> Result<(), String> {
+pub(crate) fn check_writable(key: &str) -> Result<(), ReservedKey> {
     match RESERVED_PREFIXES.iter().chain(&["tiebeam/", "tables/"]).find(|prefix| tiebeam_api::reserves(prefix, key)) {
-        Some(prefix) => Err(format!("a key that begins with {prefix} belongs to the cluster")),
+        Some(&prefix) => Err(ReservedKey { prefix }),
         None => Ok(()),
     }
 }
@@ -46,9 +50,9 @@ fn is_sdk(task: &BoundTask) -> bool {
 }
 
 /// Returns an error as the integration of the task names it.
-fn dynamo_error(task: &BoundTask, name: Option<&str>, cause: String) -> TaskError {
+fn dynamo_error(task: &BoundTask, name: Option<&str>, cause: impl Display) -> TaskError {
     let (service, general) = if is_sdk(task) { ("DynamoDb", "DynamoDb") } else { ("DynamoDB", "AmazonDynamoDB") };
-    TaskError::new(format!("{service}.{}Exception", name.unwrap_or(general)), cause)
+    TaskError::new(format!("{service}.{}Exception", name.unwrap_or(general)), cause.to_string())
 }
 
 /// Reads or changes an item. `key` still has its placeholders for attributes.
@@ -59,11 +63,11 @@ pub(crate) async fn run(
     key: &str,
 ) -> Result<Value, TaskError> {
     let kv = &context.kv;
-    let invalid = |cause| dynamo_error(task, None, cause);
+    let invalid = |cause: ItemError| dynamo_error(task, None, cause);
 
     let given = task.parameter(if task.name.action == "putItem" { "Item" } else { "Key" }).and_then(Value::as_object);
-    let given = given.ok_or_else(|| invalid("the task needs the object Item or Key".to_owned()))?;
-    let given = &normalized(given).map_err(invalid)?;
+    let given = given.ok_or_else(|| invalid(ItemError::NotGiven))?;
+    let given = &normalized(given).map_err(|error| invalid(error.into()))?;
     if task.name.action != "putItem" {
         check_complete(key, given).map_err(binding_failed)?;
     }
@@ -88,7 +92,8 @@ pub(crate) async fn run(
             return Ok(result(task, "Attributes", parse(&stored.value)));
         }
 
-        let before = pair.as_ref().map(|pair| parse(&pair.value).ok_or_else(|| format!("key {key:?} holds no item")));
+        let before =
+            pair.as_ref().map(|pair| parse(&pair.value).ok_or_else(|| ItemError::NotAnItem { key: key.clone() }));
         let before = before.transpose().map_err(invalid)?;
         if task.name.action == "getItem" {
             return Ok(result(task, "Item", before));
@@ -115,7 +120,9 @@ pub(crate) async fn run(
                 return Ok(result(task, "Attributes", returned));
             }
             TxnReply::Conflict(_) => {}
-            TxnReply::Invalid(reason) if has_new_lease || !reason.contains("lease") => return Err(invalid(reason)),
+            TxnReply::Invalid(reason) if has_new_lease || !reason.contains("lease") => {
+                return Err(dynamo_error(task, None, reason));
+            }
             TxnReply::Invalid(_) => {
                 receipts.forget_lease();
                 has_new_lease = true;
@@ -125,16 +132,12 @@ pub(crate) async fn run(
 }
 
 /// Returns the operation that stores an item, or deletes it.
-fn write_item(key: &str, item: Option<Fields>) -> Result<Op, String> {
+fn write_item(key: &str, item: Option<Fields>) -> Result<Op, ItemError> {
     match item.map(Value::from) {
         // Attributes share their values, so an update can make an item whose text is far larger than its memory.
-        Some(item) if item.encoded_len() > VALUE_BYTES_MAX => {
-            Err(format!("the item would have more than {VALUE_BYTES_MAX} bytes"))
-        }
+        Some(item) if item.encoded_len() > VALUE_BYTES_MAX => Err(ItemError::TooLarge),
         // The result of `getItem` has one level more.
-        Some(item) if item.levels() >= NESTING_MAX => {
-            Err(format!("the item would have {NESTING_MAX} levels of JSON or more"))
-        }
+        Some(item) if item.levels() >= NESTING_MAX => Err(ItemError::TooDeep),
         Some(item) => Ok(Op::put(key, item.to_string())),
         None => Ok(Op::Delete(Keys::One(key.to_owned()))),
     }
@@ -153,10 +156,10 @@ fn may_mistake_item(task: &BoundTask, key: &str) -> bool {
 }
 
 /// Returns the value of an attribute as one part of a key, so that different items never share a key.
-fn key_part(item: &Fields, name: &str) -> Result<String, String> {
-    let value = item.get(name).ok_or_else(|| format!("the key of the item has no attribute {name}"))?;
+fn key_part(item: &Fields, name: &str) -> Result<String, ItemError> {
+    let value = item.get(name).ok_or_else(|| ItemError::MissingKeyPart { name: name.to_owned() })?;
     let value = ["S", "N", "B"].iter().find_map(|kind| value.get(kind));
-    let value = value.ok_or_else(|| format!("{name} is a part of the item's key, so it needs the type S, N or B"))?;
+    let value = value.ok_or_else(|| ItemError::KeyPartType { name: name.to_owned() })?;
     Ok(plain_text(value).replace('%', "%25").replace('/', "%2F"))
 }
 
@@ -166,17 +169,18 @@ fn change(
     given: &Fields,
     before: Option<&Fields>,
 ) -> Result<(Option<Fields>, Option<Fields>), TaskError> {
-    let invalid = |cause| dynamo_error(task, None, cause);
+    let invalid = |cause: ItemError| dynamo_error(task, None, cause);
     let values = task.parameter("ExpressionAttributeValues").and_then(Value::as_object).map(normalized);
+    let values = values.transpose().map_err(|error| invalid(error.into()))?;
     let placeholders = Value::object([
         ("ExpressionAttributeNames", task.parameter("ExpressionAttributeNames").cloned().unwrap_or_default()),
-        ("ExpressionAttributeValues", values.transpose().map_err(invalid)?.unwrap_or_default().into()),
+        ("ExpressionAttributeValues", values.unwrap_or_default().into()),
     ]);
     let expressions = Expressions(&placeholders);
     if let Some(condition) = task.text("ConditionExpression")
-        && !expressions.holds(condition, &before.cloned().unwrap_or_default()).map_err(invalid)?
+        && !expressions.holds(condition, &before.cloned().unwrap_or_default()).map_err(|error| invalid(error.into()))?
     {
-        return Err(dynamo_error(task, Some("ConditionalCheckFailed"), "The conditional request failed".to_owned()));
+        return Err(dynamo_error(task, Some("ConditionalCheckFailed"), "The conditional request failed"));
     }
 
     let mut updated = Vec::new();
@@ -184,10 +188,10 @@ fn change(
         "putItem" => Some(given.clone()),
         "updateItem" => {
             let mut item = before.unwrap_or(given).clone();
-            updated =
-                expressions.update(task.text("UpdateExpression").unwrap_or_default(), &mut item).map_err(invalid)?;
+            let update = task.text("UpdateExpression").unwrap_or_default();
+            updated = expressions.update(update, &mut item).map_err(|error| invalid(error.into()))?;
             if let Some(name) = updated.iter().find(|name| given.contains_key(*name)) {
-                return Err(invalid(format!("{name} is a part of the item's key, so it can't be updated")));
+                return Err(invalid(ItemError::KeyPartUpdated { name: name.clone() }));
             }
             Some(item)
         }
@@ -204,7 +208,7 @@ fn change(
         "ALL_NEW" => after.clone(),
         "UPDATED_OLD" => before.cloned().map(only_updated),
         "UPDATED_NEW" => after.clone().map(only_updated),
-        other => return Err(invalid(format!("ReturnValues can't be {other:?}"))),
+        other => return Err(invalid(ItemError::UnknownReturnValues { given: other.to_owned() })),
     };
     Ok((after, returned))
 }

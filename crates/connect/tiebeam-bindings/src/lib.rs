@@ -14,6 +14,7 @@
 mod check;
 mod credentials;
 mod host;
+mod invalid;
 mod keys;
 mod operations;
 mod page;

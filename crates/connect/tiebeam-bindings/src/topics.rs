@@ -19,10 +19,17 @@ const KEY_FIELDS: [&str; 2] = ["MessageGroupId", "PartitionKey"];
 /// The header by which consumers recognise a repeated message.
 const KEY_HEADER: &str = "idempotency-key";
 
+/// A topic that no binding may write.
+#[derive(Debug, thiserror::Error)]
+#[error("the topic {topic} belongs to the cluster")]
+pub(crate) struct ReservedTopic {
+    topic: String,
+}
+
 /// Refuses the topics whose records the cluster itself acts on.
-pub(crate) fn check_writable(topic: &str) -> Result<(), String> {
+pub(crate) fn check_writable(topic: &str) -> Result<(), ReservedTopic> {
     if tiebeam_topics::internal::InternalTopic::of(topic).is_some() {
-        return Err(format!("the topic {topic} belongs to the cluster"));
+        return Err(ReservedTopic { topic: topic.to_owned() });
     }
     Ok(())
 }

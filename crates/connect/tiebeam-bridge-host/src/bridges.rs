@@ -26,6 +26,15 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(20);
 /// How often a change looks whether it has stopped.
 const STOP_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
+/// Why the offsets of a bridge remain.
+#[derive(Debug, thiserror::Error)]
+enum RemovalError {
+    #[error(transparent)]
+    List(#[from] TopicError),
+    #[error(transparent)]
+    Delete(#[from] GroupError),
+}
+
 /// The bridges of the cluster. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Bridges(pub(crate) Runner);
@@ -134,8 +143,8 @@ impl Bridges {
             let entry = self.store().read(name).await?;
             self.pause(name, by).await?;
             let source = entry.require::<StoredBridge>().ok().map(|bridge| bridge.spec.from);
-            self.remove_offsets(name, source.as_ref()).await.map_err(|reason| {
-                let reason = format!("its position remains: {reason}; hint: try again");
+            self.remove_offsets(name, source.as_ref()).await.map_err(|error| {
+                let reason = format!("its position remains: {}; hint: try again", error_chain(&error));
                 Problem::unavailable(format!("bridge {name} is paused, but {reason}"))
             })?;
 
@@ -161,7 +170,7 @@ impl Bridges {
     /// Checks everything except that the topic and the secrets exist.
     pub(crate) async fn check_spec(&self, spec: &BridgeSpec) -> Result<Checked, Problem> {
         spec.check().map_err(|error| invalid(error.to_string()))?;
-        let checked = self.ask_connector(spec).await?.map_err(invalid)?;
+        let checked = self.ask_connector(spec).await?;
         if let Some(topic) = stored::topic(&spec.to) {
             check_writable(topic).map_err(|error| invalid(format!("to.topic: {error}")))?;
         }
@@ -183,7 +192,7 @@ impl Bridges {
         let Some(topic) = stored::topic(&spec.from) else { return Ok(()) };
 
         // An earlier attempt may have left offsets behind.
-        self.remove_offsets(&spec.name, Some(&spec.from)).await.map_err(not_stored)?;
+        self.remove_offsets(&spec.name, Some(&spec.from)).await.map_err(|error| not_stored(error_chain(&error)))?;
         if spec.start == Some(RouteStart::End) {
             let topics = &self.0.topics;
             let group = group(&spec.name);
@@ -199,13 +208,13 @@ impl Bridges {
     }
 
     /// Lets a node with the connector check `spec`.
-    async fn ask_connector(&self, spec: &BridgeSpec) -> Result<Result<Checked, String>, Problem> {
+    async fn ask_connector(&self, spec: &BridgeSpec) -> Result<Checked, Problem> {
         let cluster = &self.0.context.cluster;
         let connectors = &self.0.local.connectors;
         let kind = ends(spec).1.kind();
         if connectors.contains(kind) {
-            let bridge = connectors.prepare(spec).map_err(|error| error.0);
-            return Ok(bridge.map(|bridge| Checked { remote: bridge.remote(), secrets: bridge.secrets() }));
+            let bridge = connectors.prepare(spec).map_err(|error| invalid(error.0))?;
+            return Ok(Checked { remote: bridge.remote(), secrets: bridge.secrets() });
         }
 
         let reports = peers::reports(cluster, |member| member.live).await;
@@ -213,11 +222,11 @@ impl Bridges {
             let kinds: BTreeSet<_> = reports.iter().flat_map(|(_, report)| &report.kinds).collect();
             let hint =
                 if kind == "kafka" { "; hint: build a node's program with the feature kafka-bridge" } else { "" };
-            return Ok(Err(format!("no node has a connector {kind:?}, only {kinds:?}{hint}")));
+            return Err(invalid(format!("no node has a connector {kind:?}, only {kinds:?}{hint}")));
         };
 
         let unanswered = |reason| Problem::unavailable(format!("{} can't check the bridge: {reason}", member.name));
-        peers::check(cluster, member, spec).await.map_err(unanswered)
+        peers::check(cluster, member, spec).await.map_err(unanswered)?.map_err(invalid)
     }
 
     pub(crate) fn store(&self) -> Store {
@@ -256,14 +265,14 @@ impl Bridges {
     }
 
     /// `source` is none if the bridge's record can't be read.
-    async fn remove_offsets(&self, name: &str, source: Option<&BridgeEnd>) -> Result<(), String> {
+    async fn remove_offsets(&self, name: &str, source: Option<&BridgeEnd>) -> Result<(), RemovalError> {
         let topics = &self.0.topics;
         let group = group(name);
         let sources = match source.and_then(stored::topic) {
             Some(topic) => vec![topic.to_owned()],
             // The pattern may have changed or be unknown, so any topic may have offsets.
             None if source.is_none_or(BridgeEnd::is_local) => {
-                topics.list().await.map_err(|error| error_chain(&error))?.into_iter().map(|topic| topic.name).collect()
+                topics.list().await?.into_iter().map(|topic| topic.name).collect()
             }
             None => Vec::new(),
         };
@@ -272,7 +281,7 @@ impl Bridges {
             match topics.delete_group(&topic, &group).await {
                 Ok(())
                 | Err(GroupError::NotFound { .. } | GroupError::Read(ReadError::Topic(TopicError::NotFound(_)))) => {}
-                Err(error) => return Err(error_chain(&error)),
+                Err(error) => return Err(error.into()),
             }
         }
         Ok(())

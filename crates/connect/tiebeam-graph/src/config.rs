@@ -115,16 +115,20 @@ fn is_address(address: &str) -> bool {
     (is_name || ipv6.is_some_and(|host| host.parse::<std::net::Ipv6Addr>().is_ok())) && port.parse::<u16>().is_ok()
 }
 
-/// Returns why `name` can't be that of a database.
-pub(crate) fn check_name(name: &str) -> Result<(), String> {
+/// A name that no database can have.
+#[derive(Debug, thiserror::Error)]
+#[error("the name of a graph database has letters, digits, '-', '_' and '.'")]
+pub(crate) struct InvalidName;
+
+pub(crate) fn check_name(name: &str) -> Result<(), InvalidName> {
     let is_valid = !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c));
-    if is_valid { Ok(()) } else { Err("the name of a graph database has letters, digits, '-', '_' and '.'".to_owned()) }
+    if is_valid { Ok(()) } else { Err(InvalidName) }
 }
 
 impl Config {
     /// Reads the setting of the database `name`, and those that it refers to.
     pub(crate) async fn read(source: &dyn SettingSource, name: &str) -> Result<Self, GraphError> {
-        check_name(name).map_err(GraphError::Invalid)?;
+        check_name(name).map_err(|error| GraphError::Invalid(error.to_string()))?;
         let path = format!("{DATABASES_PATH}/{name}");
         let invalid = |problem| GraphError::Invalid(format!("setting {path}: {problem}"));
 

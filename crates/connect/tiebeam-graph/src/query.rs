@@ -14,7 +14,19 @@ use crate::limits::DEPTH_MAX;
 #[derive(Clone)]
 pub struct Query {
     statement: String,
-    parameters: BTreeMap<String, Result<Value, String>>,
+    parameters: BTreeMap<String, Result<Value, ParameterError>>,
+}
+
+/// Why Bolt can't express a value.
+#[derive(Clone, Debug, thiserror::Error)]
+pub(crate) enum ParameterError {
+    /// It has the text of serde's error, which can't be cloned with the query.
+    #[error("{reason}")]
+    NotJson { reason: String },
+    #[error("a parameter has at most {} levels", DEPTH_MAX)]
+    TooDeep,
+    #[error("it has an integer above {}", i64::MAX)]
+    IntegerTooLarge,
 }
 
 impl Query {
@@ -29,7 +41,7 @@ impl Query {
     /// If Bolt can't express the value, the query fails with [`GraphError::Invalid`].
     #[must_use]
     pub fn param(mut self, name: impl Into<String>, value: impl Serialize) -> Self {
-        let value = serde_json::to_value(value).map_err(|error| error.to_string());
+        let value = serde_json::to_value(value).map_err(|error| ParameterError::NotJson { reason: error.to_string() });
         self.parameters.insert(name.into(), value.and_then(|value| check_value(&value, DEPTH_MAX).map(|()| value)));
         self
     }
@@ -56,12 +68,10 @@ impl fmt::Debug for Query {
 }
 
 /// Returns why `value` can't be a parameter with at most `levels` levels of lists and maps.
-pub(crate) fn check_value(value: &Value, levels: usize) -> Result<(), String> {
-    let inner = || levels.checked_sub(1).ok_or_else(|| format!("a parameter has at most {DEPTH_MAX} levels"));
+pub(crate) fn check_value(value: &Value, levels: usize) -> Result<(), ParameterError> {
+    let inner = || levels.checked_sub(1).ok_or(ParameterError::TooDeep);
     match value {
-        Value::Number(number) if number.is_u64() && !number.is_i64() => {
-            Err(format!("it has an integer above {}", i64::MAX))
-        }
+        Value::Number(number) if number.is_u64() && !number.is_i64() => Err(ParameterError::IntegerTooLarge),
         Value::Array(items) => inner().and_then(|levels| items.iter().try_for_each(|item| check_value(item, levels))),
         Value::Object(map) => inner().and_then(|levels| map.values().try_for_each(|item| check_value(item, levels))),
         _ => Ok(()),

@@ -114,14 +114,14 @@ impl Connection {
 
     /// Returns the counts of a queue, or an error if there is none.
     pub(crate) async fn find_queue(&self, channel: &Channel, queue: &str) -> Result<Queue, BridgeError> {
-        let name = short_string("queue", queue.as_bytes()).map_err(BridgeError)?;
+        let name = short_string("queue", queue.as_bytes())?;
         let options = QueueDeclareOptions { passive: true, ..QueueDeclareOptions::default() };
         self.call("can't find the queue", channel.queue_declare(name, options, FieldTable::default())).await
     }
 
     /// Starts to consume a queue on a new channel, with at most `prefetch` messages that are not acknowledged.
     pub(crate) async fn consume(&self, queue: &str, prefetch: u16) -> Result<(Channel, Consumer), BridgeError> {
-        let name = short_string("queue", queue.as_bytes()).map_err(BridgeError)?;
+        let name = short_string("queue", queue.as_bytes())?;
         let channel = self.channel().await?;
 
         // The default priority, which only streams refuse. They ignore acknowledgements, so each new consumer would

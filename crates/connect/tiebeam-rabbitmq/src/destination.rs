@@ -15,7 +15,9 @@ use tiebeam_world::lock;
 use crate::broker::Broker;
 use crate::connection::Connection;
 use crate::loops::{self, ExchangePlaces, VIA, Via};
-use crate::message::{self, DELIVERY_MODE, EXCHANGE, MESSAGE_ID, Message, ROUTING_KEY, Route, USER_ID, short_string};
+use crate::message::{
+    self, DELIVERY_MODE, EXCHANGE, EncodeError, MESSAGE_ID, Message, ROUTING_KEY, Route, USER_ID, short_string,
+};
 use crate::publisher::{OnlyQueue, Publisher};
 use crate::refusals::FullQueue;
 
@@ -117,7 +119,7 @@ impl Destination {
             }
         }
 
-        let exchange = short_string("exchange", self.exchange.as_bytes()).map_err(BridgeError)?;
+        let exchange = short_string("exchange", self.exchange.as_bytes())?;
         let connection = Connection::open(&self.broker, name).await?;
         let channel = connection.channel().await?;
 
@@ -142,7 +144,7 @@ impl Destination {
 
 impl RabbitSink {
     /// Returns `None` for a record that has come from the same exchange with the same routing key.
-    fn message(&self, outbound: &Outbound, places: &mut ExchangePlaces) -> Result<Option<Message>, String> {
+    fn message(&self, outbound: &Outbound, places: &mut ExchangePlaces) -> Result<Option<Message>, EncodeError> {
         let Outbound { origin, record } = outbound;
         let Destination { exchange, routing_key, impersonates, .. } = &self.destination;
         let own_key = record.header(ROUTING_KEY).or(record.key.as_ref()).map(Bytes::as_ref);
@@ -191,7 +193,7 @@ impl RabbitSink {
         for (index, record) in records.iter().enumerate() {
             match self.message(record, &mut places) {
                 Ok(message) => messages.extend(message.map(|message| (index, message))),
-                Err(reason) => rejections.push(Rejection { index, reason }),
+                Err(error) => rejections.push(Rejection { index, reason: error.to_string() }),
             }
         }
 

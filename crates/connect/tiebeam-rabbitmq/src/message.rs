@@ -9,6 +9,7 @@ use lapin::message::Delivery;
 use lapin::protocol::basic::gen_properties;
 use lapin::types::{AMQPValue, ShortString};
 use serde_json::{Map, Value};
+use tiebeam_bridge::BridgeError;
 use tiebeam_topics::batch::{Header, Record};
 
 use crate::field;
@@ -73,6 +74,31 @@ pub(crate) struct Route<'a> {
     pub(crate) is_exclusive: bool,
 }
 
+/// Why AMQP can't carry a record or a name. Another attempt wouldn't help.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum EncodeError {
+    #[error("header {} is not a JSON object", TYPES)]
+    MalformedTypes,
+    #[error("header {header} doesn't have the type that {} names", TYPES)]
+    WrongType { header: String },
+    #[error("header {header} must be a number that fits {number_type}")]
+    NotANumber { header: String, number_type: &'static str },
+    #[error("headers are nested too deeply")]
+    TooDeep,
+    #[error("headers take {bytes} bytes, but the broker's frame_max is {frame_bytes_max}")]
+    FrameTooLarge { bytes: u64, frame_bytes_max: u64 },
+    #[error("{what} must be UTF-8 text without NUL")]
+    NotText { what: String },
+    #[error("{what} has {bytes} bytes, but AMQP allows 255")]
+    TextTooLong { what: String, bytes: usize },
+}
+
+impl From<EncodeError> for BridgeError {
+    fn from(error: EncodeError) -> Self {
+        Self(error.to_string())
+    }
+}
+
 /// Returns the record of a message, with the value of the header `key` as its key unless that is empty.
 pub(crate) fn to_record(delivery: Delivery, undecoded: Undecoded, key: &str) -> Record {
     let Delivery { exchange, routing_key, properties, data, .. } = delivery;
@@ -118,9 +144,9 @@ pub(crate) fn to_message<'h>(
     sent_headers: impl Iterator<Item = (&'h str, Option<&'h [u8]>)>,
     route: Route<'_>,
     frame_bytes_max: u64,
-) -> Result<Message, String> {
+) -> Result<Message, EncodeError> {
     let types: Map<_, _> = match record.header(TYPES) {
-        Some(json) => serde_json::from_slice(json).map_err(|_| format!("header {TYPES} is not a JSON object"))?,
+        Some(json) => serde_json::from_slice(json).map_err(|_| EncodeError::MalformedTypes)?,
         None => Map::new(),
     };
 
@@ -144,7 +170,7 @@ pub(crate) fn to_message<'h>(
                 };
                 let name = short_string("name of a header", name.as_bytes())?;
                 let value = field::decode(value, types.get(key));
-                let value = value.ok_or_else(|| format!("header {key} doesn't have the type that {TYPES} names"))?;
+                let value = value.ok_or_else(|| EncodeError::WrongType { header: key.to_owned() })?;
                 headers.entry(name).or_default().push(value);
             }
         }
@@ -166,25 +192,25 @@ pub(crate) fn to_message<'h>(
 }
 
 /// Encodes the properties to see whether they fit into a frame.
-fn check_frame(properties: &Properties, frame_bytes_max: u64) -> Result<(), String> {
-    let written = gen_properties(properties)(Vec::new().into()).map_err(|_| "headers are nested too deeply")?;
+fn check_frame(properties: &Properties, frame_bytes_max: u64) -> Result<(), EncodeError> {
+    let written = gen_properties(properties)(Vec::new().into()).map_err(|_| EncodeError::TooDeep)?;
     let bytes = written.position + FRAME_OVERHEAD_BYTES;
     if bytes > frame_bytes_max {
-        return Err(format!("headers take {bytes} bytes, but the broker's frame_max is {frame_bytes_max}"));
+        return Err(EncodeError::FrameTooLarge { bytes, frame_bytes_max });
     }
     Ok(())
 }
 
 /// Checks the text of a name or a property.
-pub(crate) fn short_string(what: &str, text: &[u8]) -> Result<ShortString, String> {
+pub(crate) fn short_string(what: &str, text: &[u8]) -> Result<ShortString, EncodeError> {
     let text = str::from_utf8(text).ok().filter(|text| !text.contains('\0'));
-    let text = text.ok_or_else(|| format!("{what} must be UTF-8 text without NUL"))?;
-    ShortString::try_new(text).map_err(|_| format!("{what} has {} bytes, but AMQP allows 255", text.len()))
+    let text = text.ok_or_else(|| EncodeError::NotText { what: what.to_owned() })?;
+    ShortString::try_new(text).map_err(|_| EncodeError::TextTooLong { what: what.to_owned(), bytes: text.len() })
 }
 
-fn number<T: FromStr>(header: &str, text: &[u8]) -> Result<T, String> {
+fn number<T: FromStr>(header: &str, text: &[u8]) -> Result<T, EncodeError> {
     let number = str::from_utf8(text).ok().and_then(|text| text.parse().ok());
-    number.ok_or_else(|| format!("header {header} must be a number that fits {}", std::any::type_name::<T>()))
+    number.ok_or_else(|| EncodeError::NotANumber { header: header.to_owned(), number_type: std::any::type_name::<T>() })
 }
 
 /// A name occurs once in a table, so the values of a repeated header become an array.

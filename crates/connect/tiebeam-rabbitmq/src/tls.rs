@@ -33,7 +33,13 @@ impl Tls {
     }
 }
 
-fn certificates(setting: &str, pem: &str) -> Result<Vec<CertificateDer<'static>>, String> {
+#[derive(Debug, thiserror::Error)]
+#[error("`{setting}` has no certificate in PEM")]
+struct NoCertificate {
+    setting: &'static str,
+}
+
+fn certificates(setting: &'static str, pem: &str) -> Result<Vec<CertificateDer<'static>>, NoCertificate> {
     let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem.as_bytes()).collect();
-    found.ok().filter(|found| !found.is_empty()).ok_or_else(|| format!("`{setting}` has no certificate in PEM"))
+    found.ok().filter(|found| !found.is_empty()).ok_or(NoCertificate { setting })
 }

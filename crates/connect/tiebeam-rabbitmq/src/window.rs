@@ -11,6 +11,7 @@ use tiebeam_bridge::{BridgeContext, BridgeError};
 use tiebeam_topics::Offset;
 use tiebeam_topics::batch::{Record, RecordBatch};
 use tiebeam_topics::catalog::{PartitionMeta, TopicMeta};
+use tiebeam_topics::fetch::FetchFailed;
 use tiebeam_topics::partition::Isolation;
 
 use crate::message::{BRIDGE, MESSAGE_ID, ROUTING_KEY};
@@ -77,7 +78,7 @@ impl Window {
                         newest.pop();
                     }
                 };
-                bytes += tail.step_back(context, found).await.map_err(unreadable)?;
+                bytes += tail.step_back(context, found).await.map_err(|error| unreadable(error.to_string()))?;
             }
 
             let oldest = newest.peek().filter(|_| newest.len() == size);
@@ -104,6 +105,15 @@ impl Window {
     }
 }
 
+/// Why a step through a partition has failed. Another run may succeed.
+#[derive(Debug, thiserror::Error)]
+enum StepError {
+    #[error(transparent)]
+    Fetch(#[from] FetchFailed),
+    #[error("the replica that answered doesn't have offset {offset} yet")]
+    ReplicaBehind { offset: u64 },
+}
+
 /// A partition that is read from its end towards its start.
 struct Tail<'a> {
     partition: &'a PartitionMeta,
@@ -118,7 +128,7 @@ struct Tail<'a> {
 
 impl Tail<'_> {
     /// Passes the bridge's records of one step to `found`, and returns the bytes that were read.
-    async fn step_back(&mut self, context: &BridgeContext, mut found: impl FnMut(&Record)) -> Result<usize, String> {
+    async fn step_back(&mut self, context: &BridgeContext, mut found: impl FnMut(&Record)) -> Result<usize, StepError> {
         let mut reader = context.topics.reader(self.partition, STEP_BYTES as u32);
         // The open transaction of another producer must not hide the records behind it.
         reader.read_log(Isolation::ReadUncommitted);
@@ -128,10 +138,9 @@ impl Tail<'_> {
         let mut start = next;
         let mut bytes = 0;
         while next < end {
-            let fetched = reader.fetch_next(Offset::ZERO.advance(next), CATCH_UP_TIMEOUT).await;
-            let batches = fetched.map_err(|error| error.to_string())?;
-            let behind = || format!("the replica that answered doesn't have offset {next} yet");
-            next = batches.last().map(RecordBatch::end_offset).or_else(|| reader.trimmed()).ok_or_else(behind)?.get();
+            let batches = reader.fetch_next(Offset::ZERO.advance(next), CATCH_UP_TIMEOUT).await?;
+            let fetched_end = batches.last().map(RecordBatch::end_offset).or_else(|| reader.trimmed());
+            next = fetched_end.ok_or(StepError::ReplicaBehind { offset: next })?.get();
 
             // Steps begin and end between batches, so that none is read twice.
             for batch in batches.iter().filter(|batch| batch.base_offset().get() < end) {

@@ -7,6 +7,7 @@ use tiebeam_topic_host::{LAG_MAX, ReportedOffsets};
 use tiebeam_topics::Topics;
 use tiebeam_topics::catalog::TopicError;
 
+use crate::status::LagError;
 use crate::stored::{self, dead_letter_topic, group, source_topics};
 use crate::{activity, offsets, status};
 
@@ -42,15 +43,15 @@ async fn check(context: Context, topics: Topics, state: ClusterState) -> Checked
     Ok(found)
 }
 
-async fn lag(topics: &Topics, reported: &ReportedOffsets<'_>, spec: &RouteSpec) -> Result<u64, String> {
+async fn lag(topics: &Topics, reported: &ReportedOffsets<'_>, spec: &RouteSpec) -> Result<u64, LagError> {
     if let RouteSource::Topic(topic) = &spec.from
         && !reported.contains(topic)
         && let Err(missing @ TopicError::NotFound(_)) = topics.find(topic).await
     {
-        return Err(missing.to_string());
+        return Err(LagError::MissingSource(missing));
     }
     let group = group(&spec.name);
-    source_topics(spec).into_iter().map(|topic| reported.lag(topic, &group).map_err(|error| error.to_string())).sum()
+    source_topics(spec).into_iter().map(|topic| reported.lag(topic, &group).map_err(LagError::Offline)).sum()
 }
 
 /// Counts as [`offsets::count_dead_letters`] does.

@@ -75,15 +75,23 @@ const CLUSTER_KINDS: &[&str] = &[
     "voters.changed",
 ];
 
+/// A kind of events that the cluster doesn't record, with the most similar one that it does.
+#[derive(Debug, thiserror::Error)]
+#[error("from.events: the cluster records no kind {kind:?}; did you mean {nearest:?}?")]
+pub(crate) struct UnknownKind {
+    kind: String,
+    nearest: &'static str,
+}
+
 /// Refuses a kind that nobody can record. Programs choose their own kinds, so one that resembles a kind of the cluster
 /// only gets a warning.
-pub(crate) fn check(source: &RouteSource) -> Result<Vec<String>, String> {
+pub(crate) fn check(source: &RouteSource) -> Result<Vec<String>, UnknownKind> {
     let RouteSource::Events(kinds) = source else { return Ok(Vec::new()) };
     let mut warnings = Vec::new();
     for kind in kinds.iter().filter(|kind| !CLUSTER_KINDS.iter().any(|known| is_kind_within(known, kind))) {
         let known = CLUSTER_KINDS.iter().flat_map(|known| [*known, first_word(known)]);
         let nearest = known.min_by_key(|known| distance(known, kind)).unwrap_or_default();
-        let doubt = format!("from.events: the cluster records no kind {kind:?}; did you mean {nearest:?}?");
+        let doubt = UnknownKind { kind: kind.clone(), nearest };
         if RESERVED_KINDS.contains(&first_word(kind)) {
             return Err(doubt);
         }
@@ -106,7 +114,7 @@ mod tests {
 
     #[test]
     fn misspelt_kinds_are_refused_if_reserved_and_get_a_warning_otherwise() {
-        let of = |kind: &str| check(&RouteSource::Events(vec![kind.to_owned()]));
+        let of = |kind: &str| check(&RouteSource::Events(vec![kind.to_owned()])).map_err(|error| error.to_string());
         for kind in ["node", "alert.firing", "order", "job.started", "order.created"] {
             assert_eq!(of(kind), Ok(Vec::new()), "{kind}");
         }

@@ -21,11 +21,22 @@ pub(crate) const LEAVE_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How long a partition may take to store an offset.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(20);
 
+/// Why the offsets of a route can't be set or read. Its text includes all causes.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum OffsetError {
+    #[error("{}", error_chain(.0))]
+    Group(GroupError),
+    #[error("{}", error_chain(.0))]
+    Topic(TopicError),
+    #[error("topic {topic} doesn't answer: {reason}")]
+    Unanswered { topic: String, reason: String },
+}
+
 /// Sets the offsets with which a route begins to read `source`.
-pub(crate) async fn begin(topics: &Topics, spec: &RouteSpec, source: &str) -> Result<(), String> {
+pub(crate) async fn begin(topics: &Topics, spec: &RouteSpec, source: &str) -> Result<(), OffsetError> {
     let group = group(&spec.name);
     // An interrupted change may have left offsets behind.
-    remove(topics, source, &group).await.map_err(|error| error_chain(&error))?;
+    remove(topics, source, &group).await.map_err(OffsetError::Group)?;
     move_to(topics, source, &group, spec.start).await
 }
 
@@ -43,7 +54,7 @@ pub(crate) async fn inherit_dead_letters(topics: &Topics, spec: &RouteSpec) -> R
 }
 
 /// Lets a new `source` pass over the dead letters that exist.
-pub(crate) async fn skip_dead_letters(topics: &Topics, spec: &RouteSpec, source: &str) -> Result<(), String> {
+pub(crate) async fn skip_dead_letters(topics: &Topics, spec: &RouteSpec, source: &str) -> Result<(), OffsetError> {
     let consumer = dead_letters(topics, spec, source).done_consumer();
     move_to(topics, &dead_letter_topic(&spec.name), &consumer, RouteStart::End).await
 }
@@ -62,11 +73,11 @@ pub(crate) async fn remove(topics: &Topics, topic: &str, group: &str) -> Result<
 }
 
 /// Returns the number of dead letters that a redrive would send.
-pub(crate) async fn count_dead_letters(topics: &Topics, spec: &RouteSpec) -> Result<u64, String> {
+pub(crate) async fn count_dead_letters(topics: &Topics, spec: &RouteSpec) -> Result<u64, OffsetError> {
     let mut count = 0;
     for source in source_topics(spec) {
         // The topics of events share the dead letters, so the larger count includes the other.
-        let waiting = dead_letters(topics, spec, source).count().await.map_err(|error| error_chain(&error))?;
+        let waiting = dead_letters(topics, spec, source).count().await.map_err(OffsetError::Group)?;
         // The offset of a source that doesn't exist never moves.
         if waiting > count && !matches!(topics.find(source).await, Err(TopicError::NotFound(_))) {
             count = waiting;
@@ -80,10 +91,10 @@ pub(crate) const fn is_missing(error: &GroupError) -> bool {
 }
 
 /// Also stores offset 0, so that the partition knows its reader when retention deletes records.
-async fn move_to(topics: &Topics, topic: &str, consumer: &str, start: RouteStart) -> Result<(), String> {
+async fn move_to(topics: &Topics, topic: &str, consumer: &str, start: RouteStart) -> Result<(), OffsetError> {
     let meta = match topics.find_latest(topic).await {
         Err(TopicError::NotFound(_)) => return Ok(()),
-        found => found.map_err(|error| error_chain(&error))?,
+        found => found.map_err(OffsetError::Topic)?,
     };
     let commits = meta.partitions.iter().map(|partition| async move {
         let marks = topics.watermarks(partition).await?;
@@ -91,5 +102,5 @@ async fn move_to(topics: &Topics, topic: &str, consumer: &str, start: RouteStart
         let to = if start == RouteStart::End { marks.stable } else { marks.start };
         topics.commit_offset(partition, consumer, None, to, COMMIT_TIMEOUT).await.map_err(|error| error_chain(&error))
     });
-    try_join_all(commits).await.map(drop).map_err(|reason| format!("topic {topic} doesn't answer: {reason}"))
+    try_join_all(commits).await.map(drop).map_err(|reason| OffsetError::Unanswered { topic: topic.to_owned(), reason })
 }

@@ -13,7 +13,7 @@ use tiebeam_wire::{ClusterVersion, Role};
 use tiebeam_world::error_chain;
 
 use crate::activity::{self, Report};
-use crate::offsets::{self, LEAVE_POLL_INTERVAL, LEAVE_TIMEOUT, is_missing};
+use crate::offsets::{self, LEAVE_POLL_INTERVAL, LEAVE_TIMEOUT, OffsetError, is_missing};
 use crate::rule::Rule;
 use crate::stored::{self, ROUTES, StoredRoute, dead_letter_topic, group, source_topics};
 use crate::targets::Targets;
@@ -34,6 +34,13 @@ struct Committed {
     former: Option<StoredRoute>,
     route: StoredRoute,
     warning: Option<String>,
+}
+
+/// The cores that haven't confirmed a change in time. Its text lists their names.
+#[derive(Debug, thiserror::Error)]
+#[error("{}", .names.join(", "))]
+struct LateCores {
+    names: Vec<String>,
 }
 
 impl Routes {
@@ -247,7 +254,7 @@ impl Routes {
 
         let before = former.map(source_topics).unwrap_or_default();
         let after = source_topics(&route.spec);
-        let not_stored = |reason: String| Problem::unavailable(format!("route {name} isn't stored: {reason}"));
+        let not_stored = |error: OffsetError| Problem::unavailable(format!("route {name} isn't stored: {error}"));
         // The offsets come first, so that the route misses no record that is published later.
         for topic in after.difference(&before) {
             offsets::begin(topics, &route.spec, topic).await.map_err(not_stored)?;
@@ -268,13 +275,13 @@ impl Routes {
     }
 
     /// Waits until each core confirms a change by its report. A core that doesn't answer must have left the route's
-    /// group instead. The error names the cores that are late.
+    /// group instead.
     async fn wait_for_cores(
         &self,
         name: &str,
         sources: &[&str],
         confirms: impl Fn(&Report) -> bool,
-    ) -> Result<(), String> {
+    ) -> Result<(), LateCores> {
         let deadline = tiebeam_world::now() + LEAVE_TIMEOUT;
         let group = group(name);
         loop {
@@ -297,7 +304,7 @@ impl Routes {
                 return Ok(());
             }
             if tiebeam_world::now() >= deadline {
-                return Err(late.join(", "));
+                return Err(LateCores { names: late });
             }
             tiebeam_world::sleep(LEAVE_POLL_INTERVAL).await;
         }

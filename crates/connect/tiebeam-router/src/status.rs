@@ -6,7 +6,7 @@ use futures::{StreamExt as _, stream};
 use tiebeam_api::UnansweredNode;
 use tiebeam_api::route::{RouteFailure, RouteSource, RouteState, RouteView};
 use tiebeam_subsystem::{Context, drill};
-use tiebeam_topic_host::loss_views;
+use tiebeam_topic_host::{OfflinePartition, loss_views};
 use tiebeam_topics::Topics;
 use tiebeam_topics::catalog::TopicError;
 use tiebeam_topics::loss::Reader;
@@ -20,6 +20,17 @@ const CONCURRENT_ROUTES: usize = 32;
 
 /// The time that an open circuit breaker or a new owner of a partition adds between two attempts.
 const RETRY_MARGIN_MS: u64 = 20_000;
+
+/// Why the lag of a route is unknown.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum LagError {
+    #[error(transparent)]
+    MissingSource(TopicError),
+    #[error(transparent)]
+    Offline(OfflinePartition),
+    #[error("{reason}")]
+    Unanswered { reason: String },
+}
 
 /// Returns the views of `routes`, in the same order.
 pub(crate) async fn views(context: &Context, topics: &Topics, mut routes: Vec<StoredRoute>) -> Vec<RouteView> {
@@ -61,7 +72,7 @@ pub(crate) fn describe(
     context: &Context,
     route: &StoredRoute,
     reports: &BTreeMap<String, Report>,
-    lag: Result<u64, String>,
+    lag: Result<u64, LagError>,
 ) -> RouteView {
     let StoredRoute { id, version, by, at_ms, spec } = route;
     let mut view = RouteView::default();
@@ -78,7 +89,7 @@ pub(crate) fn describe(
     let mut activities: Vec<_> = reports.values().map(activity_in).collect();
     if let Err(error) = &lag {
         let mut own = Activity::default();
-        own.set_error(&context.name, context.cluster.clock().now_ms(), error);
+        own.set_error(&context.name, context.cluster.clock().now_ms(), &error.to_string());
         activities = vec![own];
     }
     view.lag = lag.ok();
@@ -112,13 +123,13 @@ fn state(version: u64, lag: Option<u64>, activities: &[Activity], since_ms: i64)
     }
 }
 
-async fn lag(topics: &Topics, route: &StoredRoute) -> Result<u64, String> {
+async fn lag(topics: &Topics, route: &StoredRoute) -> Result<u64, LagError> {
     let group = group(&route.spec.name);
     let is_of_events = matches!(route.spec.from, RouteSource::Events(_));
     let mut lag = 0;
     for topic in source_topics(&route.spec) {
-        match topics.backlog(topic, &group).await? {
-            None if !is_of_events => return Err(TopicError::NotFound(topic.to_owned()).to_string()),
+        match topics.backlog(topic, &group).await.map_err(|reason| LagError::Unanswered { reason })? {
+            None if !is_of_events => return Err(LagError::MissingSource(TopicError::NotFound(topic.to_owned()))),
             records => lag += records.unwrap_or(0),
         }
     }

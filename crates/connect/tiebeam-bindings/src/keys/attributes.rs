@@ -6,6 +6,7 @@ use std::sync::Arc;
 use tiebeam_states::value::{Fields, Value};
 
 use super::decimal::Decimal;
+use super::error::AttributeError;
 use crate::task::plain_text;
 
 /// Each type as DynamoDB names it, and as tasks of `aws-sdk:dynamodb` do.
@@ -27,14 +28,15 @@ pub(super) fn is_type(name: &str) -> bool {
 }
 
 /// Returns attributes as DynamoDB would store them, or says which one it would refuse.
-pub(super) fn normalized(attributes: &Fields) -> Result<Fields, String> {
+pub(super) fn normalized(attributes: &Fields) -> Result<Fields, AttributeError> {
     let normalize_named = |(name, value): (&Arc<str>, _)| {
-        Ok((Arc::clone(name), normalize(value).map_err(|problem| format!("{name}: {problem}"))?))
+        let within = |cause| AttributeError::Within { name: Arc::clone(name), cause: Box::new(cause) };
+        Ok((Arc::clone(name), normalize(value).map_err(within)?))
     };
     attributes.iter().map(normalize_named).collect()
 }
 
-fn normalize(attribute: &Value) -> Result<Value, String> {
+fn normalize(attribute: &Value) -> Result<Value, AttributeError> {
     if attribute.as_str().is_some() {
         return Ok(Value::object([("S", attribute.clone())]));
     }
@@ -43,7 +45,7 @@ fn normalize(attribute: &Value) -> Result<Value, String> {
     let typed = typed.and_then(|(name, value)| {
         Some((TYPES.iter().find(|(plain, sdk_name)| **name == **plain || **name == **sdk_name)?.0, value))
     });
-    let (kind, value) = typed.ok_or(r#"an attribute needs one type, as in {"N": "5"}"#)?;
+    let (kind, value) = typed.ok_or(AttributeError::NoType)?;
 
     let value = match (kind, value) {
         ("M", Value::Object(fields)) => normalized(fields)?.into(),
@@ -51,7 +53,7 @@ fn normalize(attribute: &Value) -> Result<Value, String> {
         ("SS" | "NS" | "BS", Value::Array(members)) => {
             let members = members.iter().map(|member| scalar(&kind[..1], member)).collect::<Result<Vec<_>, _>>()?;
             if members.is_empty() || members.iter().map(Value::as_str).collect::<BTreeSet<_>>().len() < members.len() {
-                return Err("a set must have members, each of them once".to_owned());
+                return Err(AttributeError::InvalidSet);
             }
             members.into()
         }
@@ -60,7 +62,7 @@ fn normalize(attribute: &Value) -> Result<Value, String> {
     Ok(Value::object([(kind, value)]))
 }
 
-fn scalar(kind: &str, value: &Value) -> Result<Value, String> {
+fn scalar(kind: &str, value: &Value) -> Result<Value, AttributeError> {
     let valid = match (kind, value) {
         ("S" | "B", Value::String(_)) | ("BOOL" | "NULL", Value::Bool(_)) => Some(value.clone()),
         ("N", Value::String(_) | Value::Number(_)) => {
@@ -71,7 +73,7 @@ fn scalar(kind: &str, value: &Value) -> Result<Value, String> {
         }
         _ => None,
     };
-    valid.ok_or_else(|| format!("this {} isn't a value of the type {kind}", value.kind()))
+    valid.ok_or_else(|| AttributeError::WrongType { found: value.kind(), expected: kind.to_owned() })
 }
 
 /// Returns attributes with the names of types that tasks of `aws-sdk:dynamodb` get.
@@ -93,7 +95,7 @@ fn spell(attribute: &Value) -> Value {
 mod tests {
     use super::*;
 
-    fn stored(attribute: &str) -> Result<Fields, String> {
+    fn stored(attribute: &str) -> Result<Fields, AttributeError> {
         normalized(Value::parse(&format!(r#"{{"a":{attribute}}}"#)).unwrap().as_object().unwrap())
     }
 
@@ -117,7 +119,7 @@ mod tests {
             r#"{"S":1}"#,
             r#"{"X":"1"}"#,
         ] {
-            let problem = stored(&format!(r#"{{"M":{{"b":{wrong}}}}}"#)).unwrap_err();
+            let problem = stored(&format!(r#"{{"M":{{"b":{wrong}}}}}"#)).unwrap_err().to_string();
             assert!(problem.starts_with("a: b: "), "{wrong}: {problem}");
         }
     }

@@ -11,6 +11,7 @@ use tiebeam_workflow::binding::expression::{
 
 use super::attributes::is_type;
 use super::decimal::Decimal;
+use super::error::ExpressionError;
 use crate::task::plain_text;
 
 /// Most items that `list_append` returns; more wouldn't fit into a key. If exceeded: the task fails.
@@ -25,15 +26,17 @@ impl Expressions<'_> {
     }
 
     /// Returns whether an item meets a condition.
-    pub(super) fn holds(&self, text: &str, item: &Fields) -> Result<bool, String> {
+    pub(super) fn holds(&self, text: &str, item: &Fields) -> Result<bool, ExpressionError> {
         let condition = parse_condition(text, &|parameter, token| self.placeholder(parameter, token));
-        Item::new(item).holds(&condition.map_err(|problem| format!("ConditionExpression isn't valid: {problem}"))?)
+        let condition =
+            condition.map_err(|reason| ExpressionError::Syntax { parameter: "ConditionExpression", reason })?;
+        Item::new(item).holds(&condition)
     }
 
     /// Applies an update, and returns the names of the item's attributes that it changes.
-    pub(super) fn update(&self, text: &str, item: &mut Fields) -> Result<Vec<Arc<str>>, String> {
+    pub(super) fn update(&self, text: &str, item: &mut Fields) -> Result<Vec<Arc<str>>, ExpressionError> {
         let actions = parse_update(text, &|parameter, token| self.placeholder(parameter, token));
-        let actions = actions.map_err(|problem| format!("UpdateExpression isn't valid: {problem}"))?;
+        let actions = actions.map_err(|reason| ExpressionError::Syntax { parameter: "UpdateExpression", reason })?;
 
         let before = Item::new(item);
         let mut changes = Vec::new();
@@ -53,7 +56,7 @@ impl Expressions<'_> {
         });
 
         let changed = changes.into_iter().try_fold(before.0, |item, (path, value)| {
-            replace(&item, path, value).ok_or_else(|| format!("the item has nothing that contains {}", path_text(path)))
+            replace(&item, path, value).ok_or_else(|| ExpressionError::NoParent { path: path_text(path) })
         })?;
         *item = changed.get("M").and_then(Value::as_object).cloned().unwrap_or_default();
         Ok(actions.iter().map(|(path, _)| path_text(&path[..1]).into()).collect())
@@ -73,7 +76,7 @@ impl Item {
     }
 
     /// Returns `None` for an attribute that doesn't exist.
-    fn value(&self, operand: &Operand) -> Result<Option<Value>, String> {
+    fn value(&self, operand: &Operand) -> Result<Option<Value>, ExpressionError> {
         Ok(match operand {
             Operand::Value(value) => Some(typed(value)),
             Operand::Path(path) => self.get(path),
@@ -84,14 +87,14 @@ impl Item {
         })
     }
 
-    fn existing(&self, operand: &Operand) -> Result<Value, String> {
+    fn existing(&self, operand: &Operand) -> Result<Value, ExpressionError> {
         self.value(operand)?.ok_or_else(|| match operand {
-            Operand::Path(path) | Operand::Size(path) => format!("the item has no attribute {}", path_text(path)),
-            _ => "the item lacks an attribute that the update reads".to_owned(),
+            Operand::Path(path) | Operand::Size(path) => ExpressionError::NoAttribute { path: path_text(path) },
+            _ => ExpressionError::NoOperand,
         })
     }
 
-    fn holds(&self, condition: &Condition) -> Result<bool, String> {
+    fn holds(&self, condition: &Condition) -> Result<bool, ExpressionError> {
         let test = |path, operand, holds: fn(&Value, &Value) -> Option<bool>| {
             let both = self.get(path).zip(self.value(operand)?);
             Ok(both.is_some_and(|(attribute, value)| holds(&attribute, &value) == Some(true)))
@@ -115,16 +118,17 @@ impl Item {
                 let highest = self.value(highest)?;
 
                 if is_at_most(&lowest, &highest) == Some(false) {
-                    return Err("BETWEEN needs the lower bound first".to_owned());
+                    return Err(ExpressionError::ReversedBounds);
                 }
                 Ok([is_at_most(&lowest, &value), is_at_most(&value, &highest)] == [Some(true); 2])
             }
             // A mistake in the definition must not look like an item that fails the condition.
             Condition::HasType(_, Operand::Value(kind)) if !text(&typed(kind)).is_some_and(is_type) => {
-                Err("attribute_type takes the name of a type, such as S or BOOL".to_owned())
+                let expected = "the name of a type, such as S or BOOL";
+                Err(ExpressionError::WrongArgument { function: "attribute_type", expected })
             }
             Condition::BeginsWith(_, Operand::Value(start)) if text(&typed(start)).is_none() => {
-                Err("begins_with takes a text".to_owned())
+                Err(ExpressionError::WrongArgument { function: "begins_with", expected: "a text" })
             }
             Condition::HasType(path, kind) => {
                 test(path, kind, |attribute, kind| Some(attribute.get(text(kind)?).is_some()))
@@ -137,7 +141,7 @@ impl Item {
     }
 
     /// Returns what is at `path` after an action.
-    fn after(&self, path: &[Step], action: &Action) -> Result<Option<Value>, String> {
+    fn after(&self, path: &[Step], action: &Action) -> Result<Option<Value>, ExpressionError> {
         match action {
             Action::Set(value) => self.existing(value).map(Some),
             Action::Remove => Ok(None),
@@ -234,10 +238,11 @@ fn are_equal(left: &Value, right: &Value) -> bool {
 }
 
 /// Adds or removes the members of `change`. Returns `None` if none are left, since no set is empty.
-fn change_set(old: Option<&Value>, change: &Value, adds: bool) -> Result<Option<Value>, String> {
-    let (kind, changed) = set(change).ok_or("DELETE takes a set")?;
+fn change_set(old: Option<&Value>, change: &Value, adds: bool) -> Result<Option<Value>, ExpressionError> {
+    let (kind, changed) =
+        set(change).ok_or(ExpressionError::WrongArgument { function: "DELETE", expected: "a set" })?;
     let members = old.map_or_else(|| Some(&[][..]), |old| old.get(kind)?.as_array());
-    let members = members.ok_or_else(|| format!("a set of the type {kind} can change only another one"))?;
+    let members = members.ok_or(ExpressionError::OtherSetType { kind })?;
 
     let identity = |member| member_text(kind, member);
     let mut left_out: BTreeSet<String> = changed.iter().filter(|_| !adds).map(identity).collect();
@@ -246,12 +251,12 @@ fn change_set(old: Option<&Value>, change: &Value, adds: bool) -> Result<Option<
     Ok((!all.is_empty()).then(|| Value::object([(kind, Value::from(all))])))
 }
 
-fn concatenate(lists: &[Value; 2]) -> Result<Value, String> {
+fn concatenate(lists: &[Value; 2]) -> Result<Value, ExpressionError> {
     let [Some(first), Some(second)] = lists.each_ref().map(|list| list.get("L")?.as_array()) else {
-        return Err("list_append takes lists".to_owned());
+        return Err(ExpressionError::WrongArgument { function: "list_append", expected: "lists" });
     };
     if first.len() + second.len() > LIST_ITEMS_MAX {
-        return Err(format!("a list has at most {LIST_ITEMS_MAX} items"));
+        return Err(ExpressionError::ListTooLong { limit: LIST_ITEMS_MAX });
     }
     Ok(Value::object([("L", Value::from([first, second].concat()))]))
 }
@@ -279,10 +284,10 @@ fn order(left: &Value, right: &Value) -> Option<Ordering> {
 }
 
 /// Adds `sign` times `right` to `left`.
-fn add(left: &Value, right: &Value, sign: i128) -> Result<Value, String> {
+fn add(left: &Value, right: &Value, sign: i128) -> Result<Value, ExpressionError> {
     let [left, right] = [left, right].map(|term| Decimal::parse(&number(term)?));
     let sum = left.zip(right).and_then(|(left, right)| left.add(right, sign));
-    Ok(Value::object([("N", sum.ok_or("a sum takes numbers, and has at most 38 digits")?.text().into())]))
+    Ok(Value::object([("N", sum.ok_or(ExpressionError::InvalidSum)?.text().into())]))
 }
 
 #[cfg(test)]
@@ -401,7 +406,7 @@ mod tests {
             (&deep, "UpdateExpression isn't valid: a path has at most 32 parts"),
         ] {
             let (mut item, values) = order_and_values();
-            assert_eq!(Expressions(&values).update(update, &mut item).unwrap_err(), expected);
+            assert_eq!(Expressions(&values).update(update, &mut item).unwrap_err().to_string(), expected);
         }
     }
 }

@@ -4,7 +4,7 @@ use serde_json::{Map, Value, json};
 use tiebeam_bridge::{Outbound, Rejection};
 
 use crate::limits::{BATCH_BYTES_MAX, DEPTH_MAX};
-use crate::query::check_value;
+use crate::query::{ParameterError, check_value};
 
 /// A record whose value is JSON.
 pub(super) struct Parsed<'a> {
@@ -14,6 +14,15 @@ pub(super) struct Parsed<'a> {
     pub(super) element: Value,
 }
 
+/// Why the value of a record can't be sent to the database.
+#[derive(Debug, thiserror::Error)]
+enum InvalidValue {
+    #[error("value isn't JSON: {0}")]
+    NotJson(serde_json::Error),
+    #[error("value can't be a parameter: {0}")]
+    Parameter(ParameterError),
+}
+
 /// Returns the records that can be sent, and the rejections of the others.
 pub(super) fn parse(records: &[Outbound]) -> (Vec<Parsed<'_>>, Vec<Rejection>) {
     let mut parsed = Vec::new();
@@ -21,17 +30,17 @@ pub(super) fn parse(records: &[Outbound]) -> (Vec<Parsed<'_>>, Vec<Rejection>) {
     for (index, outbound) in records.iter().enumerate() {
         match element(outbound) {
             Ok(element) => parsed.push(Parsed { index, outbound, element }),
-            Err(reason) => rejections.push(Rejection { index, reason }),
+            Err(error) => rejections.push(Rejection { index, reason: error.to_string() }),
         }
     }
     (parsed, rejections)
 }
 
-fn element(Outbound { origin, record }: &Outbound) -> Result<Value, String> {
+fn element(Outbound { origin, record }: &Outbound) -> Result<Value, InvalidValue> {
     let value = record.value.as_deref().map(serde_json::from_slice::<Value>).transpose();
-    let value = value.map_err(|error| format!("value isn't JSON: {error}"))?.unwrap_or_default();
+    let value = value.map_err(InvalidValue::NotJson)?.unwrap_or_default();
     // The list and the element take two levels.
-    check_value(&value, DEPTH_MAX - 2).map_err(|problem| format!("value can't be a parameter: {problem}"))?;
+    check_value(&value, DEPTH_MAX - 2).map_err(InvalidValue::Parameter)?;
 
     let headers: Map<_, _> =
         record.headers.iter().map(|header| (header.key.clone(), text(header.value.as_deref()))).collect();
