@@ -13,7 +13,7 @@ use tiebeam_api::{AlertRule, AlertRuleView};
 use crate::application::{KindArgs, apply_kind};
 use crate::arguments::{duration, milliseconds};
 use crate::http::{self, Node};
-use crate::output::{Output, printable, show, time, warn, warn_of_unanswered};
+use crate::output::{Output, printable, show, time, warn_of_all, warn_of_unanswered};
 
 /// The arguments of `tiebeam alerts`.
 #[derive(Debug, Args)]
@@ -136,9 +136,7 @@ fn list(node: &Node, output: Output) -> Result<()> {
             print_remark("hint", &format!("{}: {}", alerts[0].rule, alerts[0].todo));
         }
     }
-    for warning in &list.warnings {
-        warn(warning);
-    }
+    warn_of_all(&list.warnings);
     warn_of_unanswered(&list.unanswered);
     Ok(())
 }

@@ -42,6 +42,11 @@ pub fn read_file(path: &Path) -> Result<Vec<u8>> {
     Ok(bytes)
 }
 
+/// Returns the name by which messages call a file that [`read_file`] reads.
+pub(crate) fn file_name(path: &Path) -> String {
+    if path == Path::new("-") { "standard input".to_owned() } else { path.display().to_string() }
+}
+
 /// Returns the text of an argument: the argument itself, the content of a file for @FILE, or standard input for @-.
 /// An empty file is an error, because it is what a failed export leaves behind.
 pub fn text_or_file(value: &str) -> Result<String> {

@@ -1,12 +1,10 @@
 //! `tiebeam bridge`: applies, shows, pauses and deletes bridges.
 
-use std::io::Write as _;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use anyhow::Result;
 use clap::{Args, Subcommand};
-use serde_json::json;
 use tiebeam_api::bridge::{BridgeSpec, BridgeView};
 use tiebeam_api::operations::{
     ApplyBridge, DeleteBridge, GetBridge, GetBridgeSpec, ListBridges, PauseBridge, RedriveBridge, ResumeBridge,
@@ -14,7 +12,7 @@ use tiebeam_api::operations::{
 
 use crate::application::{apply_file, declares};
 use crate::http::{self, Node};
-use crate::output::{Output, loss, printable, show, stdout, time};
+use crate::output::{Output, count, loss, printable, report, report_redrive, report_spec, report_state, show, time};
 use crate::spec_file;
 
 /// The arguments of `tiebeam bridge`.
@@ -84,48 +82,46 @@ pub fn run(args: BridgeArgs) -> Result<ExitCode> {
 }
 
 fn execute(node: &Node, command: BridgeCommand, output: Output) -> Result<()> {
-    let done = |name: &str, state: &str| (json!({ state: name }).to_string(), format!("{name} is {state}"));
-    let (json, text) = match command {
-        BridgeCommand::List => {
-            let bridges = node.send(ListBridges::new())?;
-            crate::resource::warn_of_unreadable(node, "bridges");
-            return list(output, &bridges);
-        }
-        BridgeCommand::Apply { file } if declares(&file, "bridges") => {
-            return apply_file(node, "bridges", file, output);
-        }
-        BridgeCommand::Apply { file } => {
-            let spec = spec_file::read(&file, "bridge", |bytes| Ok(BridgeSpec::from_json(&spec_file::json(bytes)?)?))?;
-            let name = spec.name.clone();
-            let applied = node.send(ApplyBridge::new(spec))?;
-
-            let state = if applied.changed { "is stored" } else { "is unchanged" };
-            let hint =
-                if applied.paused { "it is paused; hint: tiebeam bridge resume" } else { "see tiebeam bridge status" };
-            (serde_json::to_string(&applied)?, format!("{name}: version {} {state}; {hint} {name}", applied.version))
-        }
+    match command {
+        BridgeCommand::List => list(node, output),
+        BridgeCommand::Apply { file } if declares(&file, "bridges") => apply_file(node, "bridges", file, output),
+        BridgeCommand::Apply { file } => apply(node, &file, output),
         BridgeCommand::Status { name } => {
             let bridge = node.send(GetBridge::new(name))?;
-            (serde_json::to_string(&bridge)?, loss::below(describe(&bridge), &bridge.lost))
+            report(output, &bridge, &loss::below(describe(&bridge), &bridge.lost))
         }
-        BridgeCommand::Show { name } => {
-            let spec = node.send(GetBridgeSpec::new(name))?;
-            (serde_json::to_string(&spec)?, serde_json::to_string_pretty(&spec)?)
+        BridgeCommand::Show { name } => report_spec(output, &node.send(GetBridgeSpec::new(name))?),
+        BridgeCommand::Pause { name } => {
+            node.send(PauseBridge::new(&name))?;
+            report_state(output, &name, "paused")
         }
-        BridgeCommand::Pause { name } => node.send(PauseBridge::new(&name)).map(|()| done(&name, "paused"))?,
-        BridgeCommand::Resume { name } => node.send(ResumeBridge::new(&name)).map(|()| done(&name, "resumed"))?,
-        BridgeCommand::Redrive { name } => {
-            let count = node.send(RedriveBridge::new(&name))?;
-            (serde_json::to_string(&count)?, format!("dead letters that {name} sends again: {}", count.records))
+        BridgeCommand::Resume { name } => {
+            node.send(ResumeBridge::new(&name))?;
+            report_state(output, &name, "resumed")
         }
-        BridgeCommand::Delete { name } => node.send(DeleteBridge::new(&name)).map(|()| done(&name, "deleted"))?,
-    };
-
-    Ok(writeln!(stdout(), "{}", if output == Output::Json { json } else { text })?)
+        BridgeCommand::Redrive { name } => report_redrive(output, &name, &node.send(RedriveBridge::new(&name))?),
+        BridgeCommand::Delete { name } => {
+            node.send(DeleteBridge::new(&name))?;
+            report_state(output, &name, "deleted")
+        }
+    }
 }
 
-fn list(output: Output, bridges: &[BridgeView]) -> Result<()> {
-    show(output, &["name", "from", "to", "state", "node", "lag", "dead letters"], bridges, |of| {
+fn apply(node: &Node, file: &Path, output: Output) -> Result<()> {
+    let spec = spec_file::read_spec(file, "bridge", BridgeSpec::from_json)?;
+    let name = spec.name.clone();
+    let applied = node.send(ApplyBridge::new(spec))?;
+
+    let state = if applied.changed { "is stored" } else { "is unchanged" };
+    let hint = if applied.paused { "it is paused; hint: tiebeam bridge resume" } else { "see tiebeam bridge status" };
+    report(output, &applied, &format!("{name}: version {} {state}; {hint} {name}", applied.version))
+}
+
+fn list(node: &Node, output: Output) -> Result<()> {
+    let bridges = node.send(ListBridges::new())?;
+    crate::resource::warn_of_unreadable(node, "bridges");
+
+    show(output, &["name", "from", "to", "state", "node", "lag", "dead letters"], &bridges, |of| {
         let state = of.state.as_str().to_owned();
         let node = of.node.clone().unwrap_or_default();
         let lag = loss::beside(count(of.lag), &of.lost);
@@ -146,8 +142,4 @@ fn describe(bridge: &BridgeView) -> String {
         format!("last error: {}", last_error.as_deref().unwrap_or("none")),
     ];
     lines.map(|line| printable(&line)).join("\n")
-}
-
-fn count(records: Option<u64>) -> String {
-    records.map_or_else(|| "unknown".to_owned(), |records| records.to_string())
 }

@@ -2,7 +2,6 @@
 
 mod file;
 
-use std::io::Write as _;
 use std::path::PathBuf;
 
 use anyhow::{Context as _, Result, ensure};
@@ -16,7 +15,7 @@ pub use self::file::Context;
 use self::file::Contexts;
 pub(crate) use self::file::LOCAL;
 use crate::arguments::read_file;
-use crate::output::{Output, show, stdout, warn};
+use crate::output::{Output, report, show, warn};
 
 /// The arguments of `tiebeam context`.
 #[derive(Debug, Args)]
@@ -121,11 +120,7 @@ pub fn run(ContextArgs { output, command }: ContextArgs) -> Result<()> {
         ContextCommand::Delete { name } => delete(&name).map(|()| (name, "deleted"))?,
     };
 
-    match output {
-        Output::Json => writeln!(stdout(), "{}", json!({ state: name }))?,
-        Output::Table => writeln!(stdout(), "context {name} is {state}")?,
-    }
-    Ok(())
+    report(output, &json!({ state: name }), &format!("context {name} is {state}"))
 }
 
 fn set(change: Change) -> Result<()> {

@@ -1,6 +1,5 @@
 //! `tiebeam durable`: calls, shows, lists and deletes durable actors, and resolves their dead letters.
 
-use std::io::Write as _;
 use std::process::ExitCode;
 
 use anyhow::Result;
@@ -12,7 +11,7 @@ use tiebeam_api::operations::{
 };
 
 use crate::http::{self, Node};
-use crate::output::{Output, cells, printable, show, stdout, table, time, warn};
+use crate::output::{Output, cells, printable, report, show, table, time, warn};
 
 /// The length of the pages in which lists are read.
 const PAGE: u32 = 1_000;
@@ -108,35 +107,33 @@ pub fn run(args: DurableArgs) -> Result<ExitCode> {
 }
 
 fn execute(node: &Node, command: DurableCommand, output: Output) -> Result<()> {
-    let (json, text) = match command {
-        DurableCommand::List { kind: None, .. } => return kinds(node, output),
-        DurableCommand::List { kind: Some(kind), after, limit } => return actors(node, &kind, after, limit, output),
-        DurableCommand::DeadLetters { kind } => return dead_letters(node, &kind, output),
+    match command {
+        DurableCommand::List { kind: None, .. } => kinds(node, output),
+        DurableCommand::List { kind: Some(kind), after, limit } => actors(node, &kind, after, limit, output),
+        DurableCommand::DeadLetters { kind } => dead_letters(node, &kind, output),
         DurableCommand::Call { actor: Actor { kind, key }, method, arguments, idempotency_key } => {
             let call = CallDurableActor::new(kind, key, method, arguments.unwrap_or_default());
-            let reply = node.send(call.idempotency_key(idempotency_key))?.to_string();
-            (reply.clone(), printable(&reply))
+            let reply = node.send(call.idempotency_key(idempotency_key))?;
+            report(output, &reply, &printable(&reply.to_string()))
         }
         DurableCommand::Show { actor: Actor { kind, key }, events_before, rows_after } => {
             let actor =
                 node.send(GetDurableActor::new(kind, key).events_before(events_before).rows_after(rows_after))?;
-            (serde_json::to_string(&actor)?, describe(&actor))
+            report(output, &actor, &describe(&actor))
         }
         DurableCommand::Delete(Actor { kind, key }) => {
             node.send(DeleteDurableActor::new(&kind, &key))?;
-            (serde_json::json!({ "deleted": key }).to_string(), format!("{kind} {key:?} is deleted"))
+            report(output, &serde_json::json!({ "deleted": key }), &format!("{kind} {key:?} is deleted"))
         }
         DurableCommand::Retry(DeadLetter { kind, id }) => {
             node.send(RetryDurableDeadLetter::new(kind, id))?;
-            (serde_json::json!({ "retried": id }).to_string(), format!("dead letter {id} is sent again"))
+            report(output, &serde_json::json!({ "retried": id }), &format!("dead letter {id} is sent again"))
         }
         DurableCommand::Discard(DeadLetter { kind, id }) => {
             node.send(DiscardDurableDeadLetter::new(kind, id))?;
-            (serde_json::json!({ "discarded": id }).to_string(), format!("dead letter {id} is removed"))
+            report(output, &serde_json::json!({ "discarded": id }), &format!("dead letter {id} is removed"))
         }
-    };
-
-    Ok(writeln!(stdout(), "{}", if output == Output::Json { json } else { text })?)
+    }
 }
 
 fn kinds(node: &Node, output: Output) -> Result<()> {

@@ -2,7 +2,6 @@
 
 mod drain;
 
-use std::io::Write as _;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
@@ -21,7 +20,7 @@ use crate::application::{apply_file, declares};
 use crate::arguments::read_file;
 use crate::dependents::warn_of_dependents;
 use crate::http::{self, Node};
-use crate::output::{Output, printable, show, stdout};
+use crate::output::{Output, count, printable, report, report_state, show, warn};
 use crate::spec_file;
 
 /// Longer than the longest deadline of a call.
@@ -110,52 +109,49 @@ pub fn run(args: ModelArgs) -> Result<ExitCode> {
 }
 
 fn execute(node: &Node, command: ModelCommand, output: Output) -> Result<()> {
-    let done = |name: &str, state: &str| (json!({ state: name }), format!("{name} is {state}"));
-    let (json, text) = match command {
+    match command {
         ModelCommand::List => {
             let models = node.send(ListModels::new())?;
             crate::resource::warn_of_unreadable(node, "models");
-            return list(output, &models);
+            list(output, &models)
         }
-        ModelCommand::Nodes => return nodes(output, &node.send(ListModels::new())?),
-        ModelCommand::Add { file } if declares(&file, "models") => return apply_file(node, "models", file, output),
+        ModelCommand::Nodes => nodes(output, &node.send(ListModels::new())?),
+        ModelCommand::Add { file } if declares(&file, "models") => apply_file(node, "models", file, output),
         ModelCommand::Add { file } => {
-            let spec = spec_file::read(&file, "model", |bytes| Ok(ModelSpec::from_json(&spec_file::json(bytes)?)?))?;
+            let spec = spec_file::read_spec(&file, "model", ModelSpec::from_json)?;
             let progress = repeat(|| node.send(AddModel::new(spec.clone())))?;
-            (
-                json!(progress),
-                format!("{}: version {} is stored; {}", spec.name, spec.version, states(&progress.replicas)),
-            )
+            let text = format!("{}: version {} is stored; {}", spec.name, spec.version, states(&progress.replicas));
+            report(output, &json!(progress), &text)
         }
         ModelCommand::Show { name } => {
             let spec = node.send(GetModelSpec::new(name))?;
-            (json!(spec), serde_json::to_string_pretty(&spec)?)
+            report(output, &json!(spec), &serde_json::to_string_pretty(&spec)?)
         }
         ModelCommand::Load { name } => {
             let progress = repeat(|| node.send(LoadModel::new(&name)))?;
-            (json!(progress), format!("{name} is loaded; {}", states(&progress.replicas)))
+            report(output, &json!(progress), &format!("{name} is loaded; {}", states(&progress.replicas)))
         }
-        ModelCommand::Unload { name } => node.send(UnloadModel::new(&name)).map(|()| done(&name, "unloaded"))?,
+        ModelCommand::Unload { name } => {
+            node.send(UnloadModel::new(&name))?;
+            report_state(output, &name, "unloaded")
+        }
         ModelCommand::Remove { name } => {
             node.send(RemoveModel::new(&name))?;
             warn_of_dependents(node, "models", &name);
-            done(&name, "removed")
+            report_state(output, &name, "removed")
         }
         ModelCommand::Call { name, request, job: true, .. } => {
             let job = node.send(SubmitModelJob::new(name, read(request)?))?;
-            (json!(job), job.id)
+            report(output, &json!(job), &job.id)
         }
         ModelCommand::Call { name, request, timeout, .. } => {
             let mut call = CallModel::new(name, read(request)?);
             call.timeout_ms = timeout;
             let answer = node.clone().timeout(CALL_TIMEOUT).send(call)?;
-            let text = describe(&answer);
-            (answer, text)
+            report(output, &answer, &describe(&answer))
         }
-        ModelCommand::Result { id, wait } => result(node, &id, wait.then_some(30_000))?,
-    };
-
-    Ok(writeln!(stdout(), "{}", if output == Output::Json { json.to_string() } else { text })?)
+        ModelCommand::Result { id, wait } => report_job(node, &id, wait.then_some(30_000), output),
+    }
 }
 
 /// Repeats an operation until it is done, and shows its progress.
@@ -175,16 +171,16 @@ fn repeat(send: impl Fn() -> Result<ModelProgress>) -> Result<ModelProgress> {
     }
 }
 
-fn result(node: &Node, id: &str, wait_ms: Option<u64>) -> Result<(Value, String)> {
+fn report_job(node: &Node, id: &str, wait_ms: Option<u64>, output: Output) -> Result<()> {
     loop {
         let mut request = GetModelJob::new(id);
         request.wait_ms = wait_ms;
         let job = node.send(request)?;
         match (&job.result, &job.error) {
-            (Some(result), _) => return Ok((json!(job), describe(result))),
+            (Some(result), _) => return report(output, &json!(job), &describe(result)),
             (_, Some(error)) => return Err(anyhow!("job {id} has failed: {error}")),
             _ if wait_ms.is_some() && job.state == ModelJobState::Pending => {}
-            _ => return Ok((json!(job), format!("job {id} is pending"))),
+            _ => return report(output, &json!(job), &format!("job {id} is pending")),
         }
     }
 }
@@ -220,7 +216,7 @@ fn list(output: Output, list: &ModelList) -> Result<()> {
             let replicas = if of.replicas.is_empty() { "not loaded".to_owned() } else { states(&of.replicas) };
             let replicas = if of.pinned { format!("{replicas} (pinned)") } else { replicas };
             let failure = of.failures.first().map(|of| format!("{}: {}", of.node, of.error)).unwrap_or_default();
-            let jobs = of.pending_jobs.map_or_else(|| "unknown".to_owned(), |jobs| jobs.to_string());
+            let jobs = count(of.pending_jobs);
             let memory = Memory { bytes: of.memory_bytes }.to_string();
             [of.name.clone(), of.version.clone(), of.task.clone(), of.engine.clone(), memory, replicas, jobs, failure]
         },
@@ -236,12 +232,7 @@ fn nodes(output: Output, list: &ModelList) -> Result<()> {
 
 fn warn_of_silent_nodes(list: &ModelList) {
     for silent in &list.unanswered {
-        drop(writeln!(
-            std::io::stderr(),
-            "warning: {} is left out: {}",
-            printable(&silent.node),
-            printable(&silent.reason)
-        ));
+        warn(&format!("{} is left out: {}", silent.node, silent.reason));
     }
 }
 

@@ -9,7 +9,7 @@ use anyhow::Result;
 use clap::ValueEnum;
 use comfy_table::{Table, presets};
 use serde::Serialize;
-use tiebeam_api::UnansweredNode;
+use tiebeam_api::{RecordCount, UnansweredNode};
 
 pub use self::terminal::{Stdout, printable, stdout};
 
@@ -60,13 +60,28 @@ pub(crate) fn number(output: Option<Output>, name: &str, number: u64) -> Result<
     Ok(())
 }
 
-/// Reports a deletion.
-pub(crate) fn deleted(output: Output, name: &str) -> Result<()> {
+/// Prints the result of a command: `answer` as one line of JSON, or `text` for people.
+pub(crate) fn report(output: Output, answer: &impl Serialize, text: &str) -> Result<()> {
     match output {
-        Output::Json => writeln!(stdout(), "{}", serde_json::json!({ "deleted": name }))?,
-        Output::Table => writeln!(stdout(), "{name} is deleted")?,
+        Output::Json => writeln!(stdout(), "{}", serde_json::to_string(answer)?)?,
+        Output::Table => writeln!(stdout(), "{text}")?,
     }
     Ok(())
+}
+
+/// Prints a spec as JSON that the `apply` of its kind takes. People get it indented.
+pub(crate) fn report_spec(output: Output, spec: &impl Serialize) -> Result<()> {
+    report(output, spec, &serde_json::to_string_pretty(spec)?)
+}
+
+/// Reports the new state of a resource, such as `deleted`. In JSON, the state is the key of the name.
+pub(crate) fn report_state(output: Output, name: &str, state: &str) -> Result<()> {
+    report(output, &serde_json::json!({ state: name }), &format!("{name} is {state}"))
+}
+
+/// Reports how many dead letters the route or the bridge `name` sends again.
+pub(crate) fn report_redrive(output: Output, name: &str, count: &RecordCount) -> Result<()> {
+    report(output, count, &format!("dead letters that {name} sends again: {}", count.records))
 }
 
 /// Asks a person at a terminal whether to continue after a warning. A script always continues.
@@ -86,11 +101,23 @@ pub(crate) fn warn(text: &str) {
     let _ = writeln!(std::io::stderr(), "warning: {}", printable(text));
 }
 
+/// Prints the warnings of a node's answer on standard error.
+pub(crate) fn warn_of_all(warnings: &[String]) {
+    for warning in warnings {
+        warn(warning);
+    }
+}
+
 /// Names the nodes whose part of an answer is missing.
 pub(crate) fn warn_of_unanswered(nodes: &[UnansweredNode]) {
     for UnansweredNode { node, reason } in nodes {
         warn(&format!("node {node} is missing: {reason}"));
     }
+}
+
+/// Formats a number that a node may have failed to determine.
+pub(crate) fn count(number: Option<u64>) -> String {
+    number.map_or_else(|| "unknown".to_owned(), |number| number.to_string())
 }
 
 /// Formats a time in milliseconds since 1970. Returns an empty text if it is 0, which means unknown.

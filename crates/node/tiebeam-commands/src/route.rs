@@ -1,6 +1,5 @@
 //! `tiebeam route`: applies, shows, tests and deletes routes.
 
-use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
@@ -14,7 +13,10 @@ use tiebeam_api::route::{RouteOutcome, RouteSpec, RouteTest, RouteView};
 use crate::application::{apply_file, declares};
 use crate::arguments::text_or_file;
 use crate::http::{self, Node};
-use crate::output::{Output, loss, printable, show, stdout, time, warn, warn_of_unanswered};
+use crate::output::{
+    Output, count, loss, printable, report, report_redrive, report_spec, report_state, show, time, warn_of_all,
+    warn_of_unanswered,
+};
 use crate::spec_file;
 
 /// The arguments of `tiebeam route`.
@@ -93,64 +95,54 @@ pub fn run(args: RouteArgs) -> Result<ExitCode> {
 }
 
 fn execute(node: &Node, command: RouteCommand, output: Output) -> Result<()> {
-    let (json, text) = match command {
-        RouteCommand::List => {
-            let routes = node.send(ListRoutes::new())?;
-            crate::resource::warn_of_unreadable(node, "routes");
-            return list(output, &routes);
-        }
-        RouteCommand::Test { file, value, last } => return test(node, &file, &value, last, output),
-        RouteCommand::Apply { file } if declares(&file, "routes") => return apply_file(node, "routes", file, output),
-        RouteCommand::Apply { file } => {
-            let spec = read(&file)?;
-            let name = spec.name.clone();
-            let applied = node.send(ApplyRoute::new(spec))?;
-            for warning in &applied.warnings {
-                warn(warning);
-            }
-
-            let state = if applied.changed { "is stored" } else { "is unchanged" };
-            (serde_json::to_string(&applied)?, format!("{name}: version {} {state}", applied.version))
-        }
-        RouteCommand::Show { name, spec: true } => {
-            let spec = node.send(GetRouteSpec::new(name))?;
-            (serde_json::to_string(&spec)?, serde_json::to_string_pretty(&spec)?)
-        }
+    match command {
+        RouteCommand::List => list(node, output),
+        RouteCommand::Test { file, value, last } => test(node, &file, &value, last, output),
+        RouteCommand::Apply { file } if declares(&file, "routes") => apply_file(node, "routes", file, output),
+        RouteCommand::Apply { file } => apply(node, &file, output),
+        RouteCommand::Show { name, spec: true } => report_spec(output, &node.send(GetRouteSpec::new(name))?),
         RouteCommand::Show { name, spec: false } => {
             let route = node.send(GetRoute::new(name))?;
             warn_of_unanswered(&route.unanswered);
-            (serde_json::to_string(&route)?, loss::below(describe(&route), &route.lost))
+            report(output, &route, &loss::below(describe(&route), &route.lost))
         }
         RouteCommand::Pause { name } => {
-            (serde_json::to_string(&node.send(PauseRoute::new(&name))?)?, format!("{name} is paused"))
+            let applied = node.send(PauseRoute::new(&name))?;
+            report(output, &applied, &format!("{name} is paused"))
         }
         RouteCommand::Resume { name } => {
             let applied = node.send(ResumeRoute::new(&name))?;
-            for warning in &applied.warnings {
-                warn(warning);
-            }
-            (serde_json::to_string(&applied)?, format!("{name} is resumed"))
+            warn_of_all(&applied.warnings);
+            report(output, &applied, &format!("{name} is resumed"))
         }
-        RouteCommand::Redrive { name } => {
-            let count = node.send(RedriveRoute::new(&name))?;
-            (serde_json::to_string(&count)?, format!("dead letters that {name} sends again: {}", count.records))
-        }
+        RouteCommand::Redrive { name } => report_redrive(output, &name, &node.send(RedriveRoute::new(&name))?),
         RouteCommand::Delete { name } => {
             node.send(DeleteRoute::new(&name))?;
-            (serde_json::json!({ "deleted": name }).to_string(), format!("{name} is deleted"))
+            report_state(output, &name, "deleted")
         }
-    };
+    }
+}
 
-    Ok(writeln!(stdout(), "{}", if output == Output::Json { json } else { text })?)
+fn apply(node: &Node, file: &Path, output: Output) -> Result<()> {
+    let spec = read(file)?;
+    let name = spec.name.clone();
+    let applied = node.send(ApplyRoute::new(spec))?;
+    warn_of_all(&applied.warnings);
+
+    let state = if applied.changed { "is stored" } else { "is unchanged" };
+    report(output, &applied, &format!("{name}: version {} {state}", applied.version))
 }
 
 fn read(file: &Path) -> Result<RouteSpec> {
-    spec_file::read(file, "route", |bytes| Ok(RouteSpec::from_json(&spec_file::json(bytes)?)?))
+    spec_file::read_spec(file, "route", RouteSpec::from_json)
 }
 
-fn list(output: Output, routes: &[RouteView]) -> Result<()> {
+fn list(node: &Node, output: Output) -> Result<()> {
+    let routes = node.send(ListRoutes::new())?;
+    crate::resource::warn_of_unreadable(node, "routes");
     warn_of_unanswered(routes.first().map_or(&[], |route| &route.unanswered));
-    show(output, &["name", "from", "to", "state", "lag", "dead letters", "last error"], routes, |of| {
+
+    show(output, &["name", "from", "to", "state", "lag", "dead letters", "last error"], &routes, |of| {
         let state = of.state.as_str().to_owned();
         let error = last_error(of).unwrap_or_default();
         let lag = loss::beside(count(of.lag), &of.lost);
@@ -172,10 +164,6 @@ fn describe(route: &RouteView) -> String {
 
 fn last_error(route: &RouteView) -> Option<String> {
     route.last_error.as_ref().map(|of| format!("{} on {}: {}", time(of.at_ms), of.node, of.error))
-}
-
-fn count(records: Option<u64>) -> String {
-    records.map_or_else(|| "unknown".to_owned(), |records| records.to_string())
 }
 
 fn test(node: &Node, file: &Path, values: &[String], last: Option<u32>, output: Output) -> Result<()> {

@@ -1,7 +1,6 @@
 //! `tiebeam schedule`: applies, shows, pauses, triggers and deletes schedules.
 
-use std::io::Write as _;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use anyhow::{Result, ensure};
@@ -14,7 +13,7 @@ use tiebeam_api::schedule::{ScheduleRun, ScheduleSpec, ScheduleView};
 
 use crate::application::{apply_file, declares};
 use crate::http::{self, Node};
-use crate::output::{Output, cells, printable, show, stdout, table, time, warn};
+use crate::output::{Output, cells, printable, report, report_spec, report_state, show, table, time, warn_of_all};
 use crate::spec_file;
 
 /// The arguments of `tiebeam schedule`.
@@ -97,54 +96,47 @@ pub fn run(args: ScheduleArgs) -> Result<ExitCode> {
 }
 
 fn execute(node: &Node, command: ScheduleCommand, output: Output) -> Result<()> {
-    let (json, text) = match command {
-        ScheduleCommand::List => return list(node, output),
-        ScheduleCommand::Apply { file } if declares(&file, "schedules") => {
-            return apply_file(node, "schedules", file, output);
-        }
-        ScheduleCommand::Apply { file } => {
-            let parse = |bytes: &[u8]| Ok(ScheduleSpec::from_json(&spec_file::json(bytes)?)?);
-            let applied = node.send(ApplySchedule::new(spec_file::read(&file, "schedule", parse)?))?;
-            for warning in &applied.warnings {
-                warn(warning);
-            }
-
-            let schedule = &applied.schedule;
-            let done = if applied.changed { "stored" } else { "unchanged" };
-            (serde_json::to_string(&applied)?, format!("version {} is {done}; {}", schedule.version, summary(schedule)))
-        }
-        ScheduleCommand::Show { name, spec: true } => {
-            let spec = node.send(GetSchedule::new(name))?.spec;
-            (serde_json::to_string(&spec)?, serde_json::to_string_pretty(&spec)?)
-        }
+    match command {
+        ScheduleCommand::List => list(node, output),
+        ScheduleCommand::Apply { file } if declares(&file, "schedules") => apply_file(node, "schedules", file, output),
+        ScheduleCommand::Apply { file } => apply(node, &file, output),
+        ScheduleCommand::Show { name, spec: true } => report_spec(output, &node.send(GetSchedule::new(name))?.spec),
         ScheduleCommand::Show { name, spec: false } => {
             let schedule = node.send(GetSchedule::new(name))?;
-            (serde_json::to_string(&schedule)?, describe(&schedule))
+            report(output, &schedule, &describe(&schedule))
         }
         ScheduleCommand::Pause { name, note } => {
             let schedule = node.send(PauseSchedule::new(name).note(note))?;
-            (serde_json::to_string(&schedule)?, summary(&schedule))
+            report(output, &schedule, &summary(&schedule))
         }
         ScheduleCommand::Resume { name } => {
             let schedule = node.send(ResumeSchedule::new(name))?;
-            (serde_json::to_string(&schedule)?, summary(&schedule))
+            report(output, &schedule, &summary(&schedule))
         }
         ScheduleCommand::Trigger { name } => {
             let run = node.send(TriggerSchedule::new(name))?;
             ensure!(run.reason.is_none(), "{} isn't started: {}", run.id, run.reason.unwrap_or_default());
-            (serde_json::to_string(&run)?, format!("{} is {}", run.id, run.outcome))
+            report(output, &run, &format!("{} is {}", run.id, run.outcome))
         }
         ScheduleCommand::Backfill { name, from, until } => {
             let schedule = node.send(BackfillSchedule::new(&name, from).until(until))?;
-            (serde_json::to_string(&schedule)?, format!("runs of {name} to backfill: {}", schedule.backfill_runs))
+            report(output, &schedule, &format!("runs of {name} to backfill: {}", schedule.backfill_runs))
         }
         ScheduleCommand::Delete { name } => {
             node.send(DeleteSchedule::new(&name))?;
-            (serde_json::json!({ "deleted": name }).to_string(), format!("{name} is deleted"))
+            report_state(output, &name, "deleted")
         }
-    };
+    }
+}
 
-    Ok(writeln!(stdout(), "{}", if output == Output::Json { json } else { text })?)
+fn apply(node: &Node, file: &Path, output: Output) -> Result<()> {
+    let spec = spec_file::read_spec(file, "schedule", ScheduleSpec::from_json)?;
+    let applied = node.send(ApplySchedule::new(spec))?;
+    warn_of_all(&applied.warnings);
+
+    let schedule = &applied.schedule;
+    let state = if applied.changed { "stored" } else { "unchanged" };
+    report(output, &applied, &format!("version {} is {state}; {}", schedule.version, summary(schedule)))
 }
 
 /// Reads all pages of the list of schedules.

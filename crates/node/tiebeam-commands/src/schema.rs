@@ -4,7 +4,6 @@ mod import;
 pub(crate) mod registry;
 mod source;
 
-use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
@@ -22,7 +21,7 @@ use crate::application::{apply_file, declares};
 use crate::arguments::parse_json;
 use crate::dependents::warn_of_dependents;
 use crate::http::{Address, Node, exit_code};
-use crate::output::{Output, show, stdout};
+use crate::output::{Output, report, show};
 use crate::spec_file;
 
 /// The arguments of `tiebeam schema`.
@@ -137,21 +136,20 @@ pub fn run(args: SchemaArgs) -> Result<ExitCode> {
 
 fn execute(node: &Node, command: SchemaCommand, output: Output) -> Result<()> {
     let registry = Registry(node);
-    let (json, text) = match command {
-        SchemaCommand::List { subject } => return print(output, &list(&registry, subject.as_deref())?),
+    match command {
+        SchemaCommand::List { subject } => print(output, &list(&registry, subject.as_deref())?),
         SchemaCommand::Show { subject, version } => {
             let schema: Value = registry.get(&version_path(&subject, version))?;
-            let text = schema["schema"].as_str().unwrap_or_default().trim_end().to_owned();
-            (schema, text)
+            report(output, &schema, schema["schema"].as_str().unwrap_or_default().trim_end())
         }
         SchemaCommand::Apply(Draft { file, subject: None, reference, format: None })
             if reference.is_empty() && declares(&file, "schemas") =>
         {
-            return apply_file(node, "schemas", file, output);
+            apply_file(node, "schemas", file, output)
         }
         SchemaCommand::Apply(draft) => {
             let registered = registry.call(Method::POST, &versions_path(draft.subject()?), Some(&draft.read()?))?;
-            return print(output, &[serde_json::from_value(registered)?]);
+            print(output, &[serde_json::from_value(registered)?])
         }
         SchemaCommand::Check(draft) => {
             let subject = draft.subject()?;
@@ -159,7 +157,7 @@ fn execute(node: &Node, command: SchemaCommand, output: Output) -> Result<()> {
             let verdict = registry.call(Method::POST, &path, Some(&draft.read()?))?;
             let conflicts = Vec::<String>::deserialize(&verdict["messages"])?;
             ensure!(conflicts.is_empty(), "the schema conflicts with {subject}:\n  {}", conflicts.join("\n  "));
-            (verdict, format!("the schema is compatible with {subject}"))
+            report(output, &verdict, &format!("the schema is compatible with {subject}"))
         }
         SchemaCommand::Compatibility { subject, set } => {
             let path = subject.map_or_else(|| "/config".to_owned(), |subject| format!("/config/{}", segment(&subject)));
@@ -169,12 +167,12 @@ fn execute(node: &Node, command: SchemaCommand, output: Output) -> Result<()> {
             }
 
             let config: Value = registry.get(&format!("{path}?defaultToGlobal=true"))?;
-            let level = config["compatibilityLevel"].as_str().unwrap_or_default().to_owned();
-            (config, level)
+            report(output, &config, config["compatibilityLevel"].as_str().unwrap_or_default())
         }
         SchemaCommand::Import(args) => {
             let imported = import::run(&registry, &args)?;
-            (json!(imported), format!("imported subjects: {}, versions: {}", imported.subjects, imported.versions))
+            let text = format!("imported subjects: {}, versions: {}", imported.subjects, imported.versions);
+            report(output, &json!(imported), &text)
         }
         SchemaCommand::Mode { subject, set } => {
             let path = subject.map_or_else(|| "/mode".to_owned(), |subject| format!("/mode/{}", segment(&subject)));
@@ -184,8 +182,7 @@ fn execute(node: &Node, command: SchemaCommand, output: Output) -> Result<()> {
                 }
                 None => registry.get::<Value>(&format!("{path}?defaultToGlobal=true"))?,
             };
-            let mode = answer["mode"].as_str().unwrap_or_default().to_owned();
-            (answer, mode)
+            report(output, &answer, answer["mode"].as_str().unwrap_or_default())
         }
         SchemaCommand::Delete { subject, version, permanent } => {
             let (path, text) = match version {
@@ -197,11 +194,9 @@ fn execute(node: &Node, command: SchemaCommand, output: Output) -> Result<()> {
             if version.is_none() {
                 warn_of_dependents(node, "schemas", &subject);
             }
-            (json!({ "deleted": subject, "version": version }), text)
+            report(output, &json!({ "deleted": subject, "version": version }), &text)
         }
-    };
-
-    Ok(writeln!(stdout(), "{}", if output == Output::Json { json.to_string() } else { text })?)
+    }
 }
 
 impl Draft {

@@ -1,17 +1,27 @@
-//! Reads the files of deployments, routes and schedules, in TOML or JSON.
+//! Reads the files that hold the spec of one resource, in TOML or JSON.
 
 use std::path::Path;
 
 use anyhow::{Context as _, Result, anyhow, ensure};
+use tiebeam_api::deployment::InvalidSpec;
 use tiebeam_net::input;
 use tiebeam_units::syntax::toml_hint;
 
-use crate::arguments::{parse_json, read_file};
+use crate::arguments::{file_name, parse_json, read_file};
 
 /// Reads a file, or standard input for `-`. Errors say that it isn't a valid `noun`.
 pub(crate) fn read<T>(path: &Path, noun: &str, parse: impl FnOnce(&[u8]) -> Result<T>) -> Result<T> {
-    let name = if path == Path::new("-") { "standard input".to_owned() } else { path.display().to_string() };
+    let name = file_name(path);
     parse(&read_file(path)?).with_context(|| format!("{name} is not a valid {noun}{}", application_hint(path)))
+}
+
+/// Like [`read`], for a spec whose type checks its own JSON.
+pub(crate) fn read_spec<T>(
+    path: &Path,
+    noun: &str,
+    from_json: fn(&serde_json::Value) -> Result<T, InvalidSpec>,
+) -> Result<T> {
+    read(path, noun, |bytes| Ok(from_json(&json(bytes)?)?))
 }
 
 /// Returns a hint for the error of a file that is named like those of an application, or an empty text.

@@ -1,6 +1,5 @@
 //! `tiebeam cluster token`: the tokens with which hosts join the cluster.
 
-use std::io::Write as _;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -13,7 +12,7 @@ use tiebeam_api::{JoinRole, JoinTokenView, NewJoinToken};
 
 use crate::arguments::{duration, milliseconds};
 use crate::http::{ANSWER_TIMEOUT, Node};
-use crate::output::{Output, show, stdout, time};
+use crate::output::{Output, report, show, time};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum TokenCommand {
@@ -43,18 +42,17 @@ pub(super) enum TokenCommand {
 }
 
 pub(super) fn run(node: &Node, output: Output, command: TokenCommand) -> Result<()> {
-    let (object, line) = match command {
-        TokenCommand::List => return print(output, &node.send(ListJoinTokens::new())?),
+    match command {
+        TokenCommand::List => print(output, &node.send(ListJoinTokens::new())?),
         TokenCommand::Create { role, uses, ttl } => {
             let created = node.send(CreateJoinToken::new(role).uses(uses).ttl_ms(milliseconds(ttl)))?;
-            (json!(created), created.token)
+            report(output, &json!(created), &created.token)
         }
         TokenCommand::Revoke { id } => {
             node.send(RevokeJoinToken::new(&id))?;
-            (json!({ "revoked": id }), format!("revoked join token {id}"))
+            report(output, &json!({ "revoked": id }), &format!("revoked join token {id}"))
         }
-    };
-    Ok(writeln!(stdout(), "{}", if output == Output::Json { object.to_string() } else { line })?)
+    }
 }
 
 /// Creates a join token at the node on this machine that has the HTTP address `address`.

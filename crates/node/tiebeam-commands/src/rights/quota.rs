@@ -1,7 +1,5 @@
 //! `tiebeam quota`.
 
-use std::io::Write;
-
 use anyhow::{Context as _, Result};
 use clap::{Args, Subcommand};
 use serde_json::json;
@@ -11,7 +9,7 @@ use tiebeam_units::parse_size;
 
 use crate::application::{KindArgs, apply_kind};
 use crate::http::Node;
-use crate::output::{Output, show, stdout};
+use crate::output::{Output, report, show};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum QuotaCommand {
@@ -69,10 +67,7 @@ impl QuotaCommand {
                 node.send(DeleteQuota::new().user(user.clone()).client(client.clone()))?;
 
                 let subject = QuotaSubject { user, client };
-                Ok(match output {
-                    Output::Json => writeln!(stdout(), "{}", json!({ "deleted": subject })),
-                    Output::Table => writeln!(stdout(), "deleted the quota of {subject}"),
-                }?)
+                report(output, &json!({ "deleted": subject }), &format!("deleted the quota of {subject}"))
             }
         }
     }

@@ -1,6 +1,5 @@
 //! `tiebeam user`.
 
-use std::io::Write;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
@@ -13,7 +12,7 @@ use crate::application::{KindArgs, apply_kind};
 use crate::arguments::read_file;
 use crate::dependents::warn_of_dependents;
 use crate::http::Node;
-use crate::output::{Output, show, stdout};
+use crate::output::{Output, report, show};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum UserCommand {
@@ -66,33 +65,31 @@ pub(super) enum UserCommand {
 
 impl UserCommand {
     pub(super) fn run(self, node: &Node, output: Output) -> Result<()> {
-        let (object, line) = match self {
-            Self::List => return print(output, &node.send(ListUsers::new())?),
+        match self {
+            Self::List => print(output, &node.send(ListUsers::new())?),
             Self::Show { name } => {
                 let user = node.send(ListUsers::new())?.into_iter().find(|user| user.name == name);
-                return print(output, &[user.with_context(|| format!("there is no user {name:?}"))?]);
+                print(output, &[user.with_context(|| format!("there is no user {name:?}"))?])
             }
-            Self::Apply(args) => return apply_kind(node, "users", args, output),
+            Self::Apply(args) => apply_kind(node, "users", args, output),
             Self::Set { name, role, password_file } => {
                 let password = NewPassword { password: password_file.as_deref().map(read_password).transpose()? };
-                return print(output, &[node.send(SetUser::new(name, password).role(role))?]);
+                print(output, &[node.send(SetUser::new(name, password).role(role))?])
             }
             Self::Token { name, keep_last } => {
                 let token = node.send(IssueToken::new(&name).keep_last(keep_last))?.token;
-                (json!({ "user": name, "token": token }), token)
+                report(output, &json!({ "user": name, "token": token }), &token)
             }
             Self::Revoke { name } => {
                 node.send(RevokeTokens::new(&name))?;
-                (json!({ "revoked": name }), format!("revoked the tokens of {name}"))
+                report(output, &json!({ "revoked": name }), &format!("revoked the tokens of {name}"))
             }
             Self::Delete { name } => {
                 node.send(DeleteUser::new(&name))?;
                 warn_of_dependents(node, "users", &name);
-                (json!({ "deleted": name }), format!("deleted user {name}"))
+                report(output, &json!({ "deleted": name }), &format!("deleted user {name}"))
             }
-        };
-
-        Ok(writeln!(stdout(), "{}", if output == Output::Json { object.to_string() } else { line })?)
+        }
     }
 }
 

@@ -1,11 +1,9 @@
 //! `tiebeam queue`: manages queues, and takes and settles their jobs.
 
-use std::io::Write;
 use std::time::Duration;
 
 use anyhow::Result;
 use clap::Subcommand;
-use serde::Serialize;
 use tiebeam_api::operations::{
     AcknowledgeJobs, CreateQueue, DeleteQueue, ExtendJobs, GetQueue, ListQueues, PostponeJobs, RedriveQueue,
     RejectJobs, ReleaseJobs, TakeJobs,
@@ -15,7 +13,7 @@ use tiebeam_units::parse_duration_ms;
 
 use crate::application::{KindArgs, apply_kind};
 use crate::http;
-use crate::output::{Output, loss, printable, show, stdout};
+use crate::output::{Output, loss, printable, report, show};
 
 /// How long a change of all partitions may take. The node has a timeout for each, and stops when the command ends.
 const CHANGE_TIMEOUT: Duration = Duration::from_mins(5);
@@ -140,7 +138,7 @@ struct Jobs {
 pub(super) fn run(args: Args) -> Result<()> {
     let Args { node, output, command } = args;
     let node = node.node()?;
-    let counted = |count: RecordCount, label: &str| print(output, &count, &format!("{label}: {}", count.records));
+    let counted = |count: RecordCount, label: &str| report(output, &count, &format!("{label}: {}", count.records));
 
     match command {
         QueueCommand::Create { topic, queue, lease, max_deliveries, from_end } => {
@@ -176,18 +174,10 @@ pub(super) fn run(args: Args) -> Result<()> {
         QueueCommand::Redrive { topic, queue } => {
             counted(node.send(RedriveQueue::new(topic, queue))?, "dead letters sent again")
         }
-        QueueCommand::Delete { topic, queue } => print(
-            output,
-            &node.timeout(CHANGE_TIMEOUT).send(DeleteQueue::new(&topic, &queue))?,
-            &format!("queue {queue} of {topic} is deleted"),
-        ),
-    }
-}
-
-fn print(output: Output, answer: &impl Serialize, text: &str) -> Result<()> {
-    match output {
-        Output::Json => Ok(writeln!(stdout(), "{}", serde_json::to_string(answer)?)?),
-        Output::Table => Ok(writeln!(stdout(), "{}", printable(text))?),
+        QueueCommand::Delete { topic, queue } => {
+            let deleted = node.timeout(CHANGE_TIMEOUT).send(DeleteQueue::new(&topic, &queue))?;
+            report(output, &deleted, &printable(&format!("queue {queue} of {topic} is deleted")))
+        }
     }
 }
 

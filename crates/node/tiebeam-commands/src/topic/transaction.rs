@@ -1,14 +1,12 @@
 //! `tiebeam transaction`: shows and aborts the transactions in topics.
 
-use std::io::Write;
-
 use anyhow::Result;
 use clap::Subcommand;
 use tiebeam_api::TopicTransactionView;
 use tiebeam_api::operations::{AbortTopicTransaction, ListTopicTransactions};
 
 use crate::http;
-use crate::output::{Output, printable, show, stdout};
+use crate::output::{Output, printable, report, show};
 
 /// The arguments of `tiebeam transaction`.
 #[derive(Debug, clap::Args)]
@@ -44,10 +42,7 @@ pub(super) fn run(args: Args) -> Result<()> {
         }
         TransactionCommand::Abort { id } => {
             let aborted = node.send(AbortTopicTransaction::new(&id))?;
-            Ok(match output {
-                Output::Json => writeln!(stdout(), "{}", serde_json::to_string(&aborted)?),
-                Output::Table => writeln!(stdout(), "transaction {} is aborted", printable(&id)),
-            }?)
+            report(output, &aborted, &format!("transaction {} is aborted", printable(&id)))
         }
     }
 }

@@ -12,7 +12,7 @@ use tiebeam_workflow::binding::is_placeholder_name;
 
 use crate::dependents::warn_of_dependents;
 use crate::http::{Address, Node};
-use crate::output::{Output, cells, deleted, stdout, table};
+use crate::output::{Output, cells, report_state, stdout, table};
 use crate::spec_file;
 
 /// The arguments of `tiebeam binding`.
@@ -55,7 +55,7 @@ pub(super) fn run(BindingArgs { node, output, command }: BindingArgs) -> Result<
         BindingCommand::List => list(&node, output),
         BindingCommand::Show { name } => show(&node, output, &name),
         BindingCommand::Apply(args) => bind(&node, output, &args),
-        BindingCommand::Delete { name } => delete(&node, &name).and_then(|()| deleted(output, &name)),
+        BindingCommand::Delete { name } => delete(&node, &name).and_then(|()| report_state(output, &name, "deleted")),
     }
 }
 

@@ -12,10 +12,10 @@ use tiebeam_workflow::{check_definition, placeholder_warnings, uses_bindings};
 
 use super::binding::{Substitutions, bindings_of};
 use crate::application::{apply_file, declares};
-use crate::arguments::read_file;
+use crate::arguments::{file_name, read_file};
 use crate::dependents::warn_of_dependents;
 use crate::http::{Address, Node};
-use crate::output::{Output, deleted, show, stdout, time, warn};
+use crate::output::{Output, report_state, show, stdout, time, warn};
 use crate::spec_file::application_hint;
 
 /// The arguments of `tiebeam definition`.
@@ -70,7 +70,9 @@ pub(super) fn run(DefinitionArgs { node, output, command }: DefinitionArgs) -> R
             apply_file(&node, "definitions", file, output)
         }
         DefinitionCommand::Apply { file, name, substitutions } => deploy(&node, output, &file, name, &substitutions),
-        DefinitionCommand::Delete { name } => remove(&node, &name).and_then(|()| deleted(output, &name)),
+        DefinitionCommand::Delete { name } => {
+            remove(&node, &name).and_then(|()| report_state(output, &name, "deleted"))
+        }
     }
 }
 
@@ -82,7 +84,7 @@ pub(super) fn deploy(
     name: Option<String>,
     set: &Substitutions,
 ) -> Result<()> {
-    let shown = if file == Path::new("-") { "standard input".to_owned() } else { file.display().to_string() };
+    let shown = file_name(file);
     let name = match name {
         Some(name) => name,
         None => name_of(file).with_context(|| format!("{shown} has no name for the definition; hint: use --name"))?,
