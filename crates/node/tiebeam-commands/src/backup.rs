@@ -52,7 +52,7 @@ enum BackupCommand {
     /// Restore a backup into an empty cluster, or one topic into any cluster. Run it again if it was interrupted.
     #[command(after_help = "Example: tiebeam backup restore 20270115-020000-9f3c2a1b --topic orders --as orders-old")]
     Restore {
-        /// The backup.
+        /// The backup's id, as `tiebeam backup list` prints it.
         id: String,
         /// Restore only this topic, with its groups.
         #[arg(long)]

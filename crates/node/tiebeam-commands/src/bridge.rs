@@ -41,37 +41,37 @@ enum BridgeCommand {
     /// Print a bridge's state, node, counts and last error.
     #[command(after_help = "Example: tiebeam bridge status orders-in")]
     Status {
-        /// The bridge.
+        /// The bridge's name, as `tiebeam bridge list` prints it.
         name: String,
     },
     /// Print a bridge's spec, as JSON that `apply` takes.
     #[command(after_help = "Example: tiebeam bridge show orders-in")]
     Show {
-        /// The bridge.
+        /// The bridge's name, as `tiebeam bridge list` prints it.
         name: String,
     },
     /// Pause a bridge, and wait until it has stopped.
     #[command(after_help = "Example: tiebeam bridge pause orders-in")]
     Pause {
-        /// The bridge.
+        /// The bridge's name, as `tiebeam bridge list` prints it.
         name: String,
     },
     /// Let a paused bridge continue where it has stopped.
     #[command(after_help = "Example: tiebeam bridge resume orders-in")]
     Resume {
-        /// The bridge.
+        /// The bridge's name, as `tiebeam bridge list` prints it.
         name: String,
     },
     /// Let a bridge send its dead letters again.
     #[command(after_help = "Example: tiebeam bridge redrive orders-in")]
     Redrive {
-        /// The bridge.
+        /// The bridge's name, as `tiebeam bridge list` prints it.
         name: String,
     },
     /// Delete a bridge with its position, and wait until it has stopped. Its dead letters stay.
     #[command(after_help = "Example: tiebeam bridge delete orders-in")]
     Delete {
-        /// The bridge.
+        /// The bridge's name, as `tiebeam bridge list` prints it.
         name: String,
     },
 }

@@ -62,13 +62,13 @@ enum DeployCommand {
     #[command(after_help = "Example: tiebeam deploy status resize")]
     #[command(visible_alias = "show")]
     Status {
-        /// The deployment.
+        /// The deployment's name, as `tiebeam deploy list` prints it.
         name: String,
     },
     /// Set the number of instances, and wait until they run.
     #[command(after_help = "Example: tiebeam deploy scale resize 5")]
     Scale {
-        /// The deployment.
+        /// The deployment's name, as `tiebeam deploy list` prints it.
         name: String,
         /// The number of instances.
         count: u32,
@@ -81,7 +81,7 @@ enum DeployCommand {
     /// Return to an earlier version, and wait until it runs.
     #[command(after_help = "Example: tiebeam deploy roll-back resize 3")]
     RollBack {
-        /// The deployment.
+        /// The deployment's name, as `tiebeam deploy list` prints it.
         name: String,
         /// The version. Default: the last one before that was healthy.
         version: Option<u64>,
@@ -91,7 +91,7 @@ enum DeployCommand {
     /// Replace the instances as an update does, so that they read their secrets anew, and wait until they run.
     #[command(after_help = "Example: tiebeam deploy restart resize")]
     Restart {
-        /// The deployment.
+        /// The deployment's name, as `tiebeam deploy list` prints it.
         name: String,
         #[command(flatten)]
         wait: WaitArgs,
@@ -99,7 +99,7 @@ enum DeployCommand {
     /// Stop the instances whose data is on a node, and start them elsewhere without it. The data remains on the node.
     #[command(after_help = "Example: tiebeam deploy release redis edge-1")]
     Release {
-        /// The deployment.
+        /// The deployment's name, as `tiebeam deploy list` prints it.
         name: String,
         /// The name or the id of the node that has the data.
         #[arg(value_name = "NODE")]
@@ -116,7 +116,7 @@ enum DeployCommand {
     /// Delete a deployment, and wait until its instances have stopped.
     #[command(after_help = "Example: tiebeam deploy delete resize")]
     Delete {
-        /// The deployment.
+        /// The deployment's name, as `tiebeam deploy list` prints it.
         name: String,
         /// Forget which nodes have its data, even if it was deleted before. The data remains on them.
         #[arg(long)]
@@ -128,7 +128,7 @@ enum DeployCommand {
 
 #[derive(Debug, Args)]
 struct LogsArgs {
-    /// The deployment.
+    /// The deployment's name, as `tiebeam deploy list` prints it.
     name: String,
     /// Only the instance with this number.
     #[arg(long)]

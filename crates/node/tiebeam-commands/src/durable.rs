@@ -32,7 +32,7 @@ pub struct DurableArgs {
 struct Actor {
     /// The kind of the actor.
     kind: String,
-    /// Its key.
+    /// Its key within that kind, as `tiebeam durable list KIND` prints it.
     key: String,
 }
 
@@ -51,7 +51,7 @@ enum DurableCommand {
     Call {
         #[command(flatten)]
         actor: Actor,
-        /// The method.
+        /// The name of a method that has #[call(http)] in the actor's code.
         method: String,
         /// A JSON object with its arguments by name.
         arguments: Option<String>,
@@ -74,7 +74,7 @@ enum DurableCommand {
     /// Print the kinds with their numbers, or the actors of one kind.
     #[command(after_help = "Example: tiebeam durable list account")]
     List {
-        /// The kind.
+        /// The kind whose actors are printed; without it, all kinds with their numbers.
         kind: Option<String>,
         /// Begin after this key.
         #[arg(long, value_name = "KEY", requires = "kind")]
@@ -89,7 +89,7 @@ enum DurableCommand {
     /// Print the messages and timers of a kind that have failed too often.
     #[command(after_help = "Example: tiebeam durable dead-letters account")]
     DeadLetters {
-        /// The kind.
+        /// The kind of the actors, as `tiebeam durable list` prints it.
         kind: String,
     },
     /// Send a dead letter again.

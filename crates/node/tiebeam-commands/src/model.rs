@@ -56,32 +56,32 @@ enum ModelCommand {
     /// Print a model's spec, as JSON that `add` takes.
     #[command(after_help = "Example: tiebeam model show minilm")]
     Show {
-        /// The model.
+        /// The model's name, as `tiebeam model list` prints it.
         name: String,
     },
     /// Load a model before a request needs it.
     #[command(after_help = "Example: tiebeam model load minilm")]
     Load {
-        /// The model.
+        /// The model's name, as `tiebeam model list` prints it.
         name: String,
     },
     /// Unload a model after its requests. The next request loads it again.
     #[command(after_help = "Example: tiebeam model unload minilm")]
     Unload {
-        /// The model.
+        /// The model's name, as `tiebeam model list` prints it.
         name: String,
     },
     /// Remove a model, and unload it after its requests.
     #[command(after_help = "Example: tiebeam model remove minilm")]
     #[command(visible_alias = "delete")]
     Remove {
-        /// The model.
+        /// The model's name, as `tiebeam model list` prints it.
         name: String,
     },
     /// Send a request to a model, and print its answer.
     #[command(after_help = "Example: tiebeam model call smol 'What is the capital of France?'")]
     Call {
-        /// The model.
+        /// The model's name, as `tiebeam model list` prints it.
         name: String,
         /// A text, or a request in OpenAI's format; - for standard input.
         request: String,

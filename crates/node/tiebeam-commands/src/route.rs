@@ -45,7 +45,7 @@ enum RouteCommand {
     /// Print a route's state, lag, dead letters and last error.
     #[command(after_help = "Example: tiebeam route show big-orders")]
     Show {
-        /// The route.
+        /// The route's name, as `tiebeam route list` prints it.
         name: String,
         /// Print its spec instead, as JSON that `apply` takes.
         #[arg(long)]
@@ -66,25 +66,25 @@ enum RouteCommand {
     /// Stop a route, and wait until it has stopped. It keeps its offsets.
     #[command(after_help = "Example: tiebeam route pause big-orders")]
     Pause {
-        /// The route.
+        /// The route's name, as `tiebeam route list` prints it.
         name: String,
     },
     /// Let a paused route continue.
     #[command(after_help = "Example: tiebeam route resume big-orders")]
     Resume {
-        /// The route.
+        /// The route's name, as `tiebeam route list` prints it.
         name: String,
     },
     /// Let a route send its dead letters again.
     #[command(after_help = "Example: tiebeam route redrive big-orders")]
     Redrive {
-        /// The route.
+        /// The route's name, as `tiebeam route list` prints it.
         name: String,
     },
     /// Delete a route with its offsets, and wait until it has stopped. Its dead letters stay.
     #[command(after_help = "Example: tiebeam route delete big-orders")]
     Delete {
-        /// The route.
+        /// The route's name, as `tiebeam route list` prints it.
         name: String,
     },
 }

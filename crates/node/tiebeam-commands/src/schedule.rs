@@ -42,7 +42,7 @@ enum ScheduleCommand {
     /// Print a schedule with its next and its recent runs, and why a run hasn't started.
     #[command(after_help = "Example: tiebeam schedule show nightly")]
     Show {
-        /// The schedule.
+        /// The schedule's name, as `tiebeam schedule list` prints it.
         name: String,
         /// Print its spec instead, as JSON that `apply` takes.
         #[arg(long)]
@@ -51,7 +51,7 @@ enum ScheduleCommand {
     /// Pause a schedule, and skip its waiting runs and its backfill. Workflows that it has started continue.
     #[command(after_help = "Example: tiebeam schedule pause nightly --note 'the database is being moved'")]
     Pause {
-        /// The schedule.
+        /// The schedule's name, as `tiebeam schedule list` prints it.
         name: String,
         /// The reason, for others.
         #[arg(long)]
@@ -60,19 +60,19 @@ enum ScheduleCommand {
     /// Resume a schedule with its next time. The runs of the pause aren't made up for.
     #[command(after_help = "Example: tiebeam schedule resume nightly")]
     Resume {
-        /// The schedule.
+        /// The schedule's name, as `tiebeam schedule list` prints it.
         name: String,
     },
     /// Add a run that is due now. Status 1 if the overlap policy would skip it, or its start is refused.
     #[command(after_help = "Example: tiebeam schedule trigger nightly")]
     Trigger {
-        /// The schedule.
+        /// The schedule's name, as `tiebeam schedule list` prints it.
         name: String,
     },
     /// Add the runs that were due in a past period. A time whose workflow exists is skipped.
     #[command(after_help = "Example: tiebeam schedule backfill nightly --from 2026-12-01 --until 2027-01-01")]
     Backfill {
-        /// The schedule.
+        /// The schedule's name, as `tiebeam schedule list` prints it.
         name: String,
         /// The earliest time of a run, such as 2026-12-01 or 2026-12-01T08:00:00+01:00. Without an offset it is in the
         /// schedule's time zone.
@@ -85,7 +85,7 @@ enum ScheduleCommand {
     /// Delete a schedule with its waiting runs. Workflows that it has started continue.
     #[command(after_help = "Example: tiebeam schedule delete nightly")]
     Delete {
-        /// The schedule.
+        /// The schedule's name, as `tiebeam schedule list` prints it.
         name: String,
     },
 }

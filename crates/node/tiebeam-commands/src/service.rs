@@ -62,7 +62,7 @@ struct Instance {
     /// How the node checks it: tcp, or a path that it answers with 200.
     #[arg(long)]
     check: Option<String>,
-    /// Its version.
+    /// Its version, in any format of up to 64 bytes. `tiebeam service describe` prints it.
     #[arg(long, default_value = "")]
     version: String,
     /// Its zone; without it that of the node.

@@ -86,7 +86,7 @@ enum Command {
     /// Print a script that lets a shell complete commands and options.
     #[command(after_help = "Example: tiebeam completions bash > /etc/bash_completion.d/tiebeam")]
     Completions {
-        /// The shell.
+        /// The shell that will load the script, which goes to standard output.
         shell: clap_complete::Shell,
     },
     /// Read and change the cluster's settings.

@@ -66,7 +66,7 @@ enum QueueCommand {
     Take {
         topic: String,
         queue: String,
-        /// The most jobs.
+        /// The most jobs to lease, from 1 to 1000. It may return fewer although more are ready.
         #[arg(long, default_value_t = 1)]
         count: usize,
         /// How long to wait if there is none, up to 30s.

@@ -28,7 +28,7 @@ enum TransactionCommand {
     /// Abort an open transaction in all its partitions, and fence its producer.
     #[command(after_help = "Example: tiebeam transaction abort billing")]
     Abort {
-        /// Its transactional id.
+        /// Its producer's transactional id, as `tiebeam transaction list` prints it.
         id: String,
     },
 }

@@ -18,7 +18,7 @@ const PAGE: u32 = 500;
 
 #[derive(Debug, Args)]
 pub(super) struct Selection {
-    /// The instance.
+    /// The id of one instance, as `tiebeam workflow list` prints it. The options select several instead.
     #[arg(required_unless_present_any = ["all", "definition", "status"])]
     id: Option<String>,
     /// All instances to which the action applies.
