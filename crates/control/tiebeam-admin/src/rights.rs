@@ -48,7 +48,7 @@ async fn set_user(call: Call, SetUser { user: name, role, password, .. }: SetUse
     let change = |stored: &mut Option<User>| {
         let user = stored.get_or_insert_default();
         user.role = role.unwrap_or(user.role);
-        credentials.iter().rev().for_each(|credential| user.set_credential(credential.clone()));
+        user.set_credentials(&credentials);
         Ok(view(&name, user))
     };
     Ok(rights(&call)?.change_user(&name, change).await?)

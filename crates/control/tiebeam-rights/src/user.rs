@@ -46,6 +46,13 @@ impl User {
         self.credentials.insert(0, credential);
     }
 
+    /// Sets the password for several mechanisms. Their credentials come first afterwards, in the given order.
+    pub fn set_credentials(&mut self, credentials: &[Credential]) {
+        for credential in credentials.iter().rev() {
+            self.set_credential(credential.clone());
+        }
+    }
+
     /// Removes the password for one mechanism, and returns it.
     pub fn remove_credential(&mut self, mechanism: Mechanism) -> Option<Credential> {
         let at = self.credentials.iter().position(|credential| credential.mechanism == mechanism)?;

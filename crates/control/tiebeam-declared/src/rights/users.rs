@@ -71,7 +71,7 @@ impl Provider for UserProvider {
             let change = |stored: &mut Option<User>| {
                 let user = stored.get_or_insert_default();
                 user.role = spec.role.unwrap_or(UserRole::None);
-                credentials.iter().rev().for_each(|credential| user.set_credential(credential.clone()));
+                user.set_credentials(&credentials);
                 Ok(())
             };
             self.rights.change_user(name, change).await?;
