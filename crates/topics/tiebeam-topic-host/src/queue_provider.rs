@@ -12,7 +12,7 @@ use tiebeam_topics::Topics;
 use tiebeam_topics::catalog::{TopicError, is_event_topic};
 use tiebeam_topics::group::GroupStart;
 use tiebeam_topics::internal::InternalTopic;
-use tiebeam_topics::queue::{QueueError, QueueOptions};
+use tiebeam_topics::queue::{DELIVERIES_MAX_DEFAULT, LEASE_MS_DEFAULT, QueueError, QueueOptions};
 
 use crate::declared_settings::DeclaredSettings;
 use crate::operations::problems::{queue_problem, topic_problem};
@@ -20,9 +20,7 @@ use crate::operations::problems::{queue_problem, topic_problem};
 /// How many topics or queues are asked at the same time.
 const READS_AT_ONCE: usize = 32;
 
-/// The options of a spec that has none. They are sent, since a queue would otherwise keep its former ones.
-const LEASE_DEFAULT: TimeSpan = TimeSpan::from_secs(30);
-const DELIVERIES_DEFAULT: u32 = 5;
+const LEASE_DEFAULT: TimeSpan = TimeSpan { ms: LEASE_MS_DEFAULT };
 
 pub(crate) struct QueueProvider(pub(crate) Topics);
 
@@ -64,7 +62,7 @@ impl Provider for QueueProvider {
     fn normalize<'a>(&'a self, draft: Draft<'a>) -> Outcome<'a, Value> {
         Box::pin(async move {
             let spec: QueueSpec = parse(draft.spec)?;
-            Ok(to_spec(spec.lease.unwrap_or(LEASE_DEFAULT), spec.deliveries_max.unwrap_or(DELIVERIES_DEFAULT)))
+            Ok(to_spec(spec.lease.unwrap_or(LEASE_DEFAULT), spec.deliveries_max.unwrap_or(DELIVERIES_MAX_DEFAULT)))
         })
     }
 
@@ -139,11 +137,12 @@ fn to_spec(lease: TimeSpan, deliveries_max: u32) -> Value {
     json!({ "lease": lease, "deliveries_max": deliveries_max })
 }
 
+/// Fills in the defaults, since a queue would otherwise keep its former options.
 fn options(spec: &Value) -> Result<QueueOptions, Problem> {
     let spec: QueueSpec = parse(spec)?;
     let mut options =
         QueueOptions::default().start(if spec.from_end { GroupStart::End } else { GroupStart::Beginning });
     options.lease = Some(Duration::from_millis(spec.lease.unwrap_or(LEASE_DEFAULT).ms));
-    options.deliveries_max = Some(spec.deliveries_max.unwrap_or(DELIVERIES_DEFAULT));
+    options.deliveries_max = Some(spec.deliveries_max.unwrap_or(DELIVERIES_MAX_DEFAULT));
     Ok(options)
 }

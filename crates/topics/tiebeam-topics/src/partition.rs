@@ -110,7 +110,7 @@ pub(crate) use self::queues::{
     Change, Definition, ERROR_BYTES_MAX, Lease, QueueCommand, QueueQuery, QueueReply, Settlement, Summaries, Taken,
     redrive_name,
 };
-pub use self::queues::{JOBS_MAX, JobCounts, OPEN_JOBS_MAX, QUEUES_MAX};
+pub use self::queues::{DELIVERIES_MAX_DEFAULT, JOBS_MAX, JobCounts, LEASE_MS_DEFAULT, OPEN_JOBS_MAX, QUEUES_MAX};
 #[doc(hidden)]
 pub use self::queues::{QueueState, Summary as QueueSummary, redriven_queue};
 pub(crate) use self::tail::Tail;

@@ -56,7 +56,7 @@ use crate::catalog::{TOPIC_NAME_BYTES_MAX, TopicError, TopicMeta};
 use crate::client::GroupCounters;
 use crate::group::{GROUP_NAME_BYTES_MAX, check_name, dead_letter_topic};
 use crate::partition::{Change, QueueCommand, QueueReply, decode_reply};
-pub use crate::partition::{JOBS_MAX, JobCounts, OPEN_JOBS_MAX, QUEUES_MAX};
+pub use crate::partition::{DELIVERIES_MAX_DEFAULT, JOBS_MAX, JobCounts, LEASE_MS_DEFAULT, OPEN_JOBS_MAX, QUEUES_MAX};
 
 /// How long a partition may take to answer a command. Longer than a failover takes.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);

@@ -23,9 +23,11 @@ use crate::Offset;
 /// The most queues of a partition; one more is refused.
 pub const QUEUES_MAX: usize = 256;
 
-/// The options of a queue that was created without any.
-const LEASE_MS_DEFAULT: u64 = 30_000;
-const DELIVERIES_MAX_DEFAULT: u32 = 5;
+/// The length of a lease in milliseconds, in a queue that was created without one.
+pub const LEASE_MS_DEFAULT: u64 = 30_000;
+
+/// How often a job is delivered before it becomes a dead letter, in a queue that was created without a limit.
+pub const DELIVERIES_MAX_DEFAULT: u32 = 5;
 
 /// Returns the name under which a queue has its state in its dead-letter topic. No queue has a colon.
 pub(crate) fn redrive_name(topic: &str, queue: &str) -> String {
