@@ -44,6 +44,7 @@ mod operations;
 mod pace;
 #[cfg(feature = "dashboard")]
 mod pages;
+mod partition_status;
 mod partitions;
 pub mod pipelines;
 mod queue_provider;

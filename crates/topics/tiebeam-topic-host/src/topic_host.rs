@@ -3,7 +3,7 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use tiebeam_actor::Strategy;
 use tiebeam_admin::Operations;
-use tiebeam_api::{ConsumerStatus, ExpectedGroup, NodeStatus, PartitionStatus};
+use tiebeam_api::{ExpectedGroup, NodeStatus};
 #[cfg(feature = "dashboard")]
 use tiebeam_dashboard::Pages;
 use tiebeam_declared::Providers;
@@ -37,7 +37,10 @@ use crate::queue_provider::QueueProvider;
 use crate::queues::{self, OldestJobs};
 use crate::rooms::{CoreStorage, Rooms};
 use crate::topic_groups::TopicGroups;
-use crate::{compactor, dead_letters, delays, expected, fetch_service, losses, retention, segments, transactions};
+use crate::{
+    compactor, dead_letters, delays, expected, fetch_service, losses, partition_status, retention, segments,
+    transactions,
+};
 
 /// The subsystem of topics. Every node serves their operations and pages; a core also holds partitions.
 #[derive(Debug)]
@@ -197,6 +200,7 @@ impl Subsystem for TopicHost {
         losses::measure(self.led(), scrape);
         self.group_lags.measure(scrape);
         self.oldest_jobs.measure(&self.node, scrape);
+        partition_status::measure(self.led(), scrape);
 
         let rows = self.led().map(|partition| {
             let labels = [partition.name.topic.to_string(), partition.name.partition.to_string()];
@@ -226,20 +230,7 @@ impl Subsystem for TopicHost {
     }
 
     fn describe(&self, status: &mut NodeStatus) {
-        let describe = |partition: HostedPartition| {
-            let (status, extent) = partition.group.read(|state| (state.status(), state.extent()));
-            let consumers = status.consumers.into_iter();
-            PartitionStatus {
-                topic: partition.name.topic.to_string(),
-                partition: partition.name.partition,
-                end_offset: status.end.get(),
-                duplicates: status.counters.duplicates,
-                consumers: consumers.map(|(name, offset)| ConsumerStatus { name, offset: offset.get() }).collect(),
-                start_offset: extent.start.get(),
-                bytes: extent.bytes,
-            }
-        };
-        status.partitions = self.led().map(describe).collect();
+        status.partitions = self.led().map(|partition| partition_status::describe(&partition)).collect();
 
         status.refuses_records = self.rooms.full_volume(self.node.cluster.node()).is_some();
         let held = self.fetch.groups();

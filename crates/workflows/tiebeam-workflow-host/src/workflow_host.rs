@@ -206,8 +206,11 @@ impl Subsystem for WorkflowHost {
 
     fn measure(&self, scrape: &mut Scrape) {
         limits::measure(&self.dispatcher, scrape);
+
         let led: Vec<_> = self.led_partitions().map(|(_, group)| group).collect();
         health::measure(&led, scrape);
+        measure_instances(&led, scrape);
+
         let unread: Vec<_> = led.iter().map(|group| group.read(Partition::unread_counts)).collect();
         let finished: u64 = unread.iter().map(|counts| counts.finished).sum();
         let dropped: u64 = unread.iter().map(|counts| counts.dropped).sum();
@@ -340,6 +343,26 @@ impl Partitions {
         let config = tiebeam_workflow::Config::default();
         EngineArgs { group, registry, config }.child_spec(number.to_string())
     }
+}
+
+fn measure_instances(led: &[Group<Partition>], scrape: &mut Scrape) {
+    let counts = led.iter().map(|group| group.read(counts_of)).fold(WorkflowCounts::default(), WorkflowCounts::plus);
+
+    let rows = [
+        (["running"], counts.running),
+        (["completed"], counts.completed),
+        (["compensated"], counts.compensated),
+        (["failed"], counts.failed),
+        (["cancelled"], counts.cancelled),
+        (["stuck"], counts.stuck),
+    ];
+    scrape.gauges("tiebeam_workflow_instances", "Workflow instances in groups led by this node.", ["state"], rows);
+
+    let help = "Attempts of steps that were tried again, in groups led by this node.";
+    scrape.gauge("tiebeam_workflow_retries", help, counts.retries);
+
+    let help = "Unfinished instances whose journal is more than half full, in groups led by this node.";
+    scrape.gauge("tiebeam_workflow_large_journals", help, counts.large_journals);
 }
 
 fn counts_of(partition: &Partition) -> WorkflowCounts {
