@@ -40,6 +40,7 @@ mod respond;
 mod response_counts;
 mod rights;
 mod routes;
+pub mod samples;
 mod server;
 mod server_state;
 mod services;

@@ -1,12 +1,11 @@
 //! Draws the last minutes as lines in SVG.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use maud::{Markup, html};
 
 use crate::elements::{Tone, decimal, unknown};
-use crate::history::{PAUSE_MAX, Sample, WINDOW};
+use crate::history::{PAUSE_MAX, WINDOW};
 
 const LEFT: f64 = 1.0;
 const RIGHT: f64 = 279.0;
@@ -51,17 +50,6 @@ impl Line {
         Self { name: name.into(), tone, points }
     }
 
-    /// Makes a line through the samples that have a value.
-    pub(crate) fn new(
-        name: &'static str,
-        tone: Tone,
-        samples: &[Arc<Sample>],
-        value: impl Fn(&Sample) -> Option<f64>,
-    ) -> Self {
-        let point = |sample: &Arc<Sample>| Some((samples.last()?.at.since(sample.at), value(sample)?));
-        Self::through(name, tone, samples.iter().filter_map(point).collect())
-    }
-
     /// Returns the largest value.
     pub(crate) fn peak(&self) -> f64 {
         self.points.iter().map(|(_, value)| *value).fold(0.0, f64::max)
@@ -85,16 +73,8 @@ impl Line {
     }
 }
 
-/// Draws the charts of the records that are written, and of the lag of their consumers.
-pub(crate) fn traffic(samples: &[Arc<Sample>], topic: Option<&str>) -> Markup {
-    let of = |sample: &Sample| topic.map_or(Some(sample.traffic), |topic| sample.topic(topic));
-    let rate = Line::new("per second", Tone::Busy, samples, |sample| Some(of(sample)?.rate));
-    let lag = Line::new("records", Tone::Busy, samples, |sample| Some(of(sample)?.lag as f64));
-    html! { (draw("New records", &[rate])) (draw("Lag of consumer groups", &[lag])) }
-}
-
-/// Draws a chart of the dashboard's own samples.
-pub(crate) fn draw(title: &str, lines: &[Line]) -> Markup {
+/// Draws a chart of values from the [`History`](crate::history::History).
+pub fn draw(title: &str, lines: &[Line]) -> Markup {
     let oldest = lines.iter().filter_map(|line| line.points.first()).map(|(age, _)| *age).max();
     let period = PERIODS.into_iter().find(|period| oldest <= Some(*period)).unwrap_or(WINDOW);
     render(title, lines, &Axes { top_min: 1.0, ..Axes::new(period, PAUSE_MAX, decimal) })

@@ -5,7 +5,6 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use maud::Markup;
 use serde::de::DeserializeOwned;
 use tiebeam_admin::{AccessRole, Caller, GuardedKeys, ServerState, Source};
 use tiebeam_api::operation::Bytes;
@@ -14,7 +13,6 @@ use tiebeam_api::operations::QueryMetric;
 use tiebeam_api::{Operation, Role};
 use tiebeam_world::lock;
 
-use crate::chart;
 use crate::history::History;
 use crate::page::Pages;
 use crate::page_error::PageError;
@@ -101,15 +99,9 @@ impl Context {
         self.history.report(self.source()).await
     }
 
-    /// Returns the new records per second of each topic; empty until there are two recent reports.
+    /// Returns the last minutes of the cluster. Each [`report`](Self::report) adds to them.
     #[must_use]
-    pub fn record_rates(&self) -> Arc<BTreeMap<String, f64>> {
-        self.history.rates()
-    }
-
-    /// Draws the new records of a topic and the lag of its consumers, from the reports of the last minutes.
-    #[must_use]
-    pub fn traffic_charts(&self, topic: &str) -> Markup {
-        chart::traffic(&self.history.samples(), Some(topic))
+    pub const fn history(&self) -> &History {
+        &self.history
     }
 }

@@ -53,7 +53,9 @@ impl Dashboard {
         if let Some(duplicate) = pages.duplicate() {
             panic!("the dashboard's {duplicate} is declared twice");
         }
-        Self { pages: Arc::new(pages), live: LivePages::default(), history: History::default() }
+
+        let history = History::new(pages.recorders.clone());
+        Self { pages: Arc::new(pages), live: LivePages::default(), history }
     }
 
     /// Returns the routes for [`Bound::into_server`](tiebeam_admin::Bound::into_server).

@@ -72,6 +72,12 @@ pub fn tile(name: &str, value: impl Into<String>, tone: Tone, to: &str) -> Marku
     filter_tile(name, value, tone, to, None)
 }
 
+/// Renders a tile such as "2 of 3", which is red unless the part is the whole.
+pub fn share_tile(name: &str, part: usize, whole: usize, to: &str) -> Markup {
+    let tone = if part == whole { Tone::Neutral } else { Tone::Bad };
+    tile(name, format!("{} of {}", grouped(part as u64), grouped(whole as u64)), tone, to)
+}
+
 /// Renders a number that filters the list below it. `current` is `"true"` for the filter that applies.
 pub fn filter_tile(name: &str, value: impl Into<String>, tone: Tone, to: &str, current: Option<&str>) -> Markup {
     let value: String = value.into();

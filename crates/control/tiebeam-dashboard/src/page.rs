@@ -10,7 +10,9 @@ use crate::address::Address;
 use crate::component::Component;
 use crate::context::Context;
 use crate::form::{Done, Fields};
+use crate::overview::RenderOverview;
 use crate::page_error::PageError;
+use crate::sample::Recorder;
 use crate::view::View;
 
 type Outcome<'a, T> = BoxFuture<'a, Result<T, PageError>>;
@@ -123,11 +125,13 @@ impl Page {
 pub struct Pages {
     pages: Vec<Page>,
     notices: Vec<(&'static str, &'static str)>,
+    pub(crate) recorders: Vec<Recorder>,
+    pub(crate) overviews: Vec<RenderOverview>,
 }
 
 impl FromIterator<Page> for Pages {
     fn from_iter<I: IntoIterator<Item = Page>>(pages: I) -> Self {
-        Self { pages: pages.into_iter().collect(), notices: Vec::new() }
+        Self { pages: pages.into_iter().collect(), ..Self::default() }
     }
 }
 
@@ -139,10 +143,26 @@ impl Pages {
         self
     }
 
+    /// Adds figures to each sample of the [`History`](crate::history::History), for charts and rates.
+    #[must_use]
+    pub fn with_recorder(mut self, recorder: Recorder) -> Self {
+        self.recorders.push(recorder);
+        self
+    }
+
+    /// Adds tiles and charts to the first page, after those that were added before.
+    #[must_use]
+    pub fn with_overview(mut self, render: RenderOverview) -> Self {
+        self.overviews.push(render);
+        self
+    }
+
     /// Adds other pages after these.
     #[must_use]
     pub fn merge(mut self, other: Self) -> Self {
         self.pages.extend(other.pages);
+        self.recorders.extend(other.recorders);
+        self.overviews.extend(other.overviews);
         self.with_notices(&other.notices)
     }
 

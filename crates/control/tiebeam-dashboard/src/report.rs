@@ -1,9 +1,7 @@
 //! What the nodes report, and the health that follows from it. Getting it wakes no idle replica.
 
-use std::collections::BTreeMap;
-
 use tiebeam_admin::Source;
-use tiebeam_api::{ClusterHealth, ClusterView, ExpectedGroup, PartitionStatus};
+use tiebeam_api::{ClusterHealth, ClusterView, ExpectedGroup};
 
 /// The state of the cluster at one moment.
 #[derive(Debug)]
@@ -28,30 +26,6 @@ impl Report {
     }
 }
 
-/// Returns the lag of each consumer group in the partitions of one topic. Where a group has never committed, all kept
-/// records count.
-pub fn lags<'a>(partitions: &[&'a PartitionStatus]) -> BTreeMap<&'a str, u64> {
-    let kept: u64 = partitions.iter().map(|partition| lag(partition, 0)).sum();
-    let mut lags = BTreeMap::new();
-    for partition in partitions {
-        for consumer in &partition.consumers {
-            let total = lags.entry(consumer.name.as_str()).or_insert(kept);
-            *total = total.saturating_sub(lag(partition, 0) - lag(partition, consumer.offset));
-        }
-    }
-    lags
-}
-
-/// Returns how many kept records follow `offset`.
-pub fn lag(partition: &PartitionStatus, offset: u64) -> u64 {
-    partition.end_offset.saturating_sub(offset.max(partition.start_offset))
-}
-
-/// Returns whether `topic` holds the cluster's events or the files of a deployment, which totals and charts leave out.
-pub(crate) fn is_hidden_topic(topic: &str) -> bool {
-    [tiebeam_events::CLUSTER_TOPIC, tiebeam_events::USER_TOPIC].contains(&topic) || topic.starts_with("tiebeam:files:")
-}
-
 /// Reports for the tests of pages.
 #[cfg(any(test, feature = "testkit"))]
 pub mod examples {
@@ -60,7 +34,7 @@ pub mod examples {
     use super::*;
 
     /// Returns a core that is down if it has no status.
-    pub(crate) fn core(id: u64, status: Option<(Vec<Value>, Vec<Value>)>) -> Value {
+    pub fn core(id: u64, status: Option<(Vec<Value>, Vec<Value>)>) -> Value {
         let name = format!("core-{id}");
         let status = status.map(|(groups, partitions)| {
             json!({ "id": id, "name": name, "role": "core", "incarnation": 1, "uptime_ms": 1, "processes": 5,
@@ -80,7 +54,7 @@ pub mod examples {
     }
 
     /// Returns a partition of 1 KiB that keeps the offsets from 10 to `end`.
-    pub(crate) fn partition(topic: &str, number: u32, end: u64, consumers: &[(&str, u64)]) -> Value {
+    pub fn partition(topic: &str, number: u32, end: u64, consumers: &[(&str, u64)]) -> Value {
         let consumers: Vec<_> = consumers.iter().map(|(name, at)| json!({ "name": name, "offset": at })).collect();
         json!({ "topic": topic, "partition": number, "start_offset": 10, "end_offset": end, "bytes": 1024,
                 "duplicates": 0, "consumers": consumers })
@@ -99,18 +73,5 @@ pub mod examples {
         let expected =
             (0..partitions).map(|number| ExpectedGroup::of_topic(id(number), "orders", number, [node(number)]));
         Report::new(view, &expected.collect::<Vec<_>>())
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::examples::{core, partition, view};
-    use super::*;
-
-    #[test]
-    fn lag_counts_unread_partitions_and_no_deleted_records() {
-        let led = vec![partition("t", 0, 110, &[("a", 0), ("b", 110)]), partition("t", 1, 30, &[("a", 25)])];
-        let view = view(&[core(1, Some((Vec::new(), led)))]);
-        assert_eq!(lags(&view.partitions()), BTreeMap::from([("a", 100 + 5), ("b", 20)]));
     }
 }

@@ -1,26 +1,20 @@
 //! Keeps the recent samples of one node's metrics in memory.
 
-mod column;
-mod stored;
 #[cfg(test)]
 mod tests;
-mod timeline;
 
-use std::collections::{BTreeMap, BinaryHeap};
 use std::fmt;
 use std::ops::Range;
 use std::sync::{Arc, RwLock};
 use std::time::Duration;
 
+use tiebeam_admin::samples::{Decoded, SampleStore, Span, StoredMetric, StoredSeries};
 use tiebeam_api::{MetricFunction, MetricKind, MetricView};
 use tiebeam_metrics::{Family, Kind, Scrape};
 use tiebeam_wire::Instant;
 use tiebeam_world::{read_lock, write_lock};
 use tokio::sync::watch;
 
-use self::column::Decoded;
-use self::stored::{StoredMetric, StoredSeries};
-use self::timeline::{Span, Timeline};
 use crate::query::{NodeAnswer, Partial, Plan, QueryError};
 use crate::section::MetricsSection;
 
@@ -33,9 +27,7 @@ pub struct Samples {
 
 struct State {
     section: MetricsSection,
-    timeline: Timeline,
-    metrics: BTreeMap<String, StoredMetric>,
-    bytes: usize,
+    store: SampleStore,
     has_warned: bool,
 }
 
@@ -49,9 +41,7 @@ impl Samples {
     /// Makes an empty store.
     #[must_use]
     pub fn new(section: &MetricsSection) -> Self {
-        let timeline = Timeline::default();
-        let metrics = BTreeMap::new();
-        let state = State { section: section.clone(), timeline, metrics, bytes: 0, has_warned: false };
+        let state = State { section: section.clone(), store: SampleStore::default(), has_warned: false };
         Self { state: Arc::new(RwLock::new(state)), added: watch::Sender::new(()) }
     }
 
@@ -82,7 +72,7 @@ impl Samples {
     /// Returns the series of a metric in the newest sample; none if the metric is unknown.
     #[must_use]
     pub fn newest(&self, name: &str) -> Option<Family> {
-        Some(read_lock(&self.state).metrics.get(name)?.family(name, |series| series.newest()))
+        Some(read_lock(&self.state).store.metrics().get(name)?.family(name, |series| series.newest()))
     }
 
     /// Returns the increase of each series of a metric in the `window` before the newest sample, and the time that this
@@ -92,11 +82,14 @@ impl Samples {
     /// falls does too.
     #[must_use]
     pub fn increase(&self, name: &str, window: Duration) -> Option<(Family, Duration)> {
-        let State { section, timeline, metrics, .. } = &*read_lock(&self.state);
-        let Span { from, to, length } =
+        let State { section, store, .. } = &*read_lock(&self.state);
+        let timeline = store.timeline();
+        let Span { from, to, length, .. } =
             timeline.span(timeline.newest_time()?, Duration::ZERO, window, section.interval())?;
-        let increase = |of: &StoredSeries| of.decode_as_counter().map(|column| column.increase(from, to)).collect();
-        let family = metrics.get(name)?.family(name, increase);
+
+        let increase =
+            |series: &StoredSeries| series.decode_as_counter().map(|column| column.increase(from, to)).collect();
+        let family = store.metrics().get(name)?.family(name, increase);
         Some((family, length))
     }
 
@@ -106,24 +99,26 @@ impl Samples {
 
     /// Returns whether a sample stands for the present. That isn't so before the first one, or while sampling is stuck.
     pub(crate) fn is_current(&self, now: Instant) -> bool {
-        let State { section, timeline, .. } = &*read_lock(&self.state);
-        timeline.span(now, Duration::ZERO, Duration::ZERO, section.interval()).is_some()
+        let State { section, store, .. } = &*read_lock(&self.state);
+        store.timeline().span(now, Duration::ZERO, Duration::ZERO, section.interval()).is_some()
     }
 
     pub(crate) fn list(&self) -> Vec<MetricView> {
-        read_lock(&self.state).metrics.iter().map(|(name, metric)| metric.view(name)).collect()
+        read_lock(&self.state).store.metrics().iter().map(|(name, metric)| metric.view(name)).collect()
     }
 
     /// Computes the part of the node `node` in the answer to a query.
     pub(crate) fn evaluate(&self, plan: &Plan, node: &str, now: Instant) -> Result<NodeAnswer, QueryError> {
         let state = read_lock(&self.state);
         let section = &state.section;
-        let timeline = &state.timeline;
-        let covered = state.timeline.covered(now);
+        let timeline = state.store.timeline();
+        let covered = timeline.covered(now);
+
         let Some((metric, view, columns)) = state.find(&plan.query.name) else {
             return Ok(NodeAnswer { covered, partial: None });
         };
         check_function(plan.query.function, &view)?;
+
         let spans: Vec<_> = plan.ages().map(|age| timeline.span(now, age, plan.window, section.interval())).collect();
         let mut partial = Partial::new(view, metric.bounds.to_vec());
         for series in &metric.series {
@@ -137,10 +132,13 @@ impl Samples {
 
     pub(crate) fn measure(&self, scrape: &mut Scrape) {
         let state = read_lock(&self.state);
-        let series: usize = state.metrics.values().map(|metric| metric.series.len()).sum();
+        let metrics = state.store.metrics();
+
+        let series: usize = metrics.values().map(|metric| metric.series.len()).sum();
         scrape.gauge("tiebeam_telemetry_series", "Series of which this node keeps samples.", series);
-        scrape.gauge("tiebeam_telemetry_samples_bytes", "Memory that the samples take.", state.bytes);
-        let dropped: usize = state.metrics.values().map(|metric| metric.dropped).sum();
+        scrape.gauge("tiebeam_telemetry_samples_bytes", "Memory that the samples take.", state.store.bytes());
+
+        let dropped: usize = metrics.values().map(|metric| metric.dropped).sum();
         scrape.gauge("tiebeam_telemetry_dropped_series", "Series that have no samples for lack of memory.", dropped);
     }
 }
@@ -150,11 +148,12 @@ impl State {
     /// `NAME_count` are counters that belong to a histogram.
     fn find(&self, name: &str) -> Option<(&StoredMetric, MetricView, Range<usize>)> {
         let counts = |metric: &StoredMetric| 0..metric.bounds.len() + 1;
-        if let Some(metric) = self.metrics.get(name) {
+        if let Some(metric) = self.store.metrics().get(name) {
             return Some((metric, metric.view(name), counts(metric)));
         }
+
         let (histogram, part) = name.rsplit_once('_')?;
-        let metric = self.metrics.get(histogram).filter(|metric| metric.kind == Kind::Histogram)?;
+        let metric = self.store.metrics().get(histogram).filter(|metric| metric.kind == Kind::Histogram)?;
         let mut view = metric.view(name);
         let counts = counts(metric);
         view.kind = MetricKind::Counter;
@@ -166,46 +165,17 @@ impl State {
     }
 
     fn add(&mut self, families: Vec<Family>, at: Instant) {
-        let tick = self.timeline.push(at, self.section.retention());
-        let oldest = self.timeline.oldest();
-        let mut before = std::mem::take(&mut self.metrics);
-        for Family { name, help, kind, series } in families {
-            let known = before.remove(&name).filter(|metric| metric.kind == kind);
-            let mut metric = known.unwrap_or_else(|| StoredMetric::new(help, kind));
-            metric.add(series, tick, oldest);
-            self.metrics.insert(name, metric);
-        }
-        for (name, mut metric) in before {
-            metric.add(Vec::new(), tick, oldest);
-            self.metrics.extend((!metric.series.is_empty()).then_some((name, metric)));
-        }
-        self.limit_bytes();
-    }
+        self.store.add(families, at, self.section.retention());
 
-    /// Takes series from the largest metrics until the samples fit, so that a label with too many values costs only its
-    /// own metric.
-    fn limit_bytes(&mut self) {
         let bytes_max = usize::try_from(self.section.bytes_max).unwrap_or(usize::MAX);
-        let mut sizes: BinaryHeap<_> = self.metrics.iter().map(|(name, of)| (of.bytes(), name.clone())).collect();
-        self.bytes = self.timeline.bytes() + sizes.iter().map(|(bytes, name)| bytes + name.len()).sum::<usize>();
-        if self.bytes < bytes_max / 4 * 3 {
-            self.metrics.values_mut().for_each(|metric| metric.series_max = None);
-        }
-        while self.bytes > bytes_max
-            && let Some((bytes, name)) = sizes.pop()
-        {
-            let Some(metric) = self.metrics.get_mut(&name).filter(|metric| !metric.series.is_empty()) else { continue };
-            if !std::mem::replace(&mut self.has_warned, true) {
-                tracing::warn!(
-                    metric = name,
-                    bytes_max,
-                    "samples of metrics have reached their memory limit, so the largest metrics lose series; \
-                     hint: raise metrics.bytes_max or metrics.interval_ms; `tiebeam metrics` lists them"
-                );
-            }
-            metric.shrink();
-            self.bytes -= bytes - metric.bytes();
-            sizes.push((metric.bytes(), name));
+        let Some(name) = self.store.limit_bytes(bytes_max) else { return };
+        if !std::mem::replace(&mut self.has_warned, true) {
+            tracing::warn!(
+                metric = name,
+                bytes_max,
+                "samples of metrics have reached their memory limit, so the largest metrics lose series; \
+                 hint: raise metrics.bytes_max or metrics.interval_ms; `tiebeam metrics` lists them"
+            );
         }
     }
 }

@@ -1,6 +1,8 @@
 //! The dashboard's pages of topics and pipelines.
 
 mod consumer_group;
+mod lag;
+mod overview;
 mod partition;
 mod pipelines;
 mod publish;
@@ -10,6 +12,7 @@ mod search;
 mod topic;
 mod topic_actions;
 mod topics;
+mod traffic;
 
 use futures::FutureExt as _;
 use tiebeam_admin::Access;
@@ -58,4 +61,6 @@ pub fn pages(topics: &Topics) -> Pages {
 
     Pages::from_iter([list, topic, search, group, queues::list_page(), queues::detail_page(), pipelines])
         .with_notices(NOTICES)
+        .with_recorder(traffic::record)
+        .with_overview(overview::render)
 }

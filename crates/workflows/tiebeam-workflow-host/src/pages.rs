@@ -8,6 +8,7 @@ mod demo;
 mod dry_run;
 mod graph;
 mod map_runs;
+mod overview;
 mod saved_views;
 mod steps;
 mod timeline;
@@ -82,4 +83,6 @@ pub(crate) fn pages(client: &Workflows, analytics: &Analytics, system: &System) 
             .in_navigation(Group::Tools, "Demo", Some('o')),
     ])
     .with_notices(NOTICES)
+    .with_recorder(overview::record)
+    .with_overview(overview::render)
 }

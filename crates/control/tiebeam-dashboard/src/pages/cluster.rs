@@ -1,88 +1,75 @@
 //! The first page: the cluster's problems, its totals, its last minutes, its nodes and its Raft groups.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use futures::future::join;
 use maud::{Markup, html};
 use tiebeam_admin::AccessRole;
 use tiebeam_api::problems::ClusterProblem;
-use tiebeam_api::{ClusterView, MemberView, ProblemKind, TopicHealth};
+use tiebeam_api::{ClusterView, MemberView};
 
 use super::raft_groups;
 use crate::address::link;
 use crate::chart::{self, Line};
 use crate::context::Context;
-use crate::elements::{Nodes, Tone, count, grouped, size, state, tile, time, unknown};
-use crate::history::Sample;
+use crate::elements::{Nodes, Tone, count, grouped, share_tile, size, state, time, unknown};
+use crate::history::{History, OFFLINE_GROUPS, UNHEALTHY_GROUPS};
+use crate::overview::Overview;
 use crate::problems;
-use crate::report::{Report, is_hidden_topic};
+use crate::report::Report;
 use crate::view::View;
 
 pub(super) async fn view(context: &Context) -> View {
     let (report, list) = join(context.report(), context.source().problems()).await;
-    render(&report, &list.problems, context.role, &context.history.samples())
+    let history = context.history();
+    let overviews: Vec<_> = context.pages.overviews.iter().map(|overview| overview(&report, history)).collect();
+    render(&report, &list.problems, context.role, history, &overviews)
 }
 
-fn render(report: &Report, problems: &[ClusterProblem], role: Option<AccessRole>, samples: &[Arc<Sample>]) -> View {
+fn render(
+    report: &Report,
+    problems: &[ClusterProblem],
+    role: Option<AccessRole>,
+    history: &History,
+    overviews: &[Overview],
+) -> View {
     let view = &report.view;
     let page = View::new("", format!("Cluster {}", view.cluster));
     page.part("problems", problems::list(problems, role))
-        .part("work", totals(report))
-        .part("charts", charts(samples))
+        .part("work", totals(view, overviews))
+        .part("charts", charts(history, overviews))
         .part("nodes", nodes(report, problems))
         .part("groups", raft_groups::all(report))
         .part("actions", step_down(view))
         .part("seen-by", html! { footer { "As node " (Nodes(view).name(view.seen_by)) " sees it." } })
 }
 
-fn totals(Report { view, health }: &Report) -> Markup {
-    let counts = view.workflows();
+fn totals(view: &ClusterView, overviews: &[Overview]) -> Markup {
     let up = view.members.iter().filter(|member| member.up).count();
-    let is_listed = |topic: &str| !is_hidden_topic(topic);
-    let partitions = || health.groups.iter().filter(|group| group.topic.as_deref().is_some_and(is_listed));
-    let topics = || health.topics.iter().filter(|topic| is_listed(&topic.topic));
-    let online = partitions().filter(|group| !group.is(ProblemKind::Offline)).count();
-
-    let share = |name: &str, part: usize, all: usize, to: &str| {
-        let tone = if part == all { Tone::Neutral } else { Tone::Bad };
-        tile(name, format!("{} of {}", grouped(part as u64), grouped(all as u64)), tone, to)
-    };
-    let bound = if topics().all(|topic| topic.reported_partitions == topic.partitions) { "" } else { "at least " };
-    let sum = |value: fn(&TopicHealth) -> u64| topics().map(value).sum::<u64>();
-    let tone = |value: u64| if value == 0 { Tone::Neutral } else { Tone::Bad };
-    let with_status = |status: &str| link("workflows", &[("status", status)]);
+    let sections = overviews.iter().filter_map(|overview| overview.section.as_ref());
 
     html! {
         div.sections {
             section { h2 { "Cluster" } ul.tiles {
-            (share("nodes up", up, view.members.len(), "#nodes"))
-            (share("partitions online", online, partitions().count(), "topics"))
-            (tile("records in topics", format!("{bound}{}", grouped(sum(|topic| topic.records))), Tone::Neutral, "topics"))
-            (tile("size of topics", format!("{bound}{}", size(sum(|topic| topic.bytes))), Tone::Neutral, "topics"))
+                (share_tile("nodes up", up, view.members.len(), "#nodes"))
+                @for overview in overviews { (overview.cluster_tiles) }
             } }
-            section { h2 { "Workflows" } ul.tiles {
-            (tile("running", grouped(counts.running), Tone::Neutral, &with_status("running")))
-            (tile("completed", grouped(counts.completed), Tone::Neutral, &with_status("completed")))
-            (tile("compensated", grouped(counts.compensated), Tone::Neutral, &with_status("compensated")))
-            (tile("failed", grouped(counts.failed), tone(counts.failed), &with_status("failed")))
-            (tile("stuck", grouped(counts.stuck), tone(counts.stuck), &with_status("stuck")))
-            (tile("step retries in Rust workflows", grouped(counts.retries), Tone::Neutral, "analytics"))
-            } }
+            @for (heading, tiles) in sections { section { h2 { (heading) } ul.tiles { (tiles) } } }
         }
     }
 }
 
-fn charts(samples: &[Arc<Sample>]) -> Markup {
-    let workflows = Line::new("per second", Tone::Busy, samples, |sample| Some(sample.workflow_rate));
-    let mut groups = vec![Line::new("groups", Tone::Warning, samples, |sample| Some(sample.unhealthy_groups as f64))];
-    let offline = Line::new("offline", Tone::Bad, samples, |sample| Some(sample.offline_groups as f64));
-    groups.extend(Some(offline).filter(|offline| offline.peak() > 0.0));
+fn charts(history: &History, overviews: &[Overview]) -> Markup {
+    let mut groups = vec![Line::through("groups", Tone::Warning, history.points(UNHEALTHY_GROUPS))];
+    let offline = Line::through("offline", Tone::Bad, history.points(OFFLINE_GROUPS));
+    if offline.peak() > 0.0 {
+        groups.push(offline);
+    }
+
     html! {
         h2 { "Last minutes" }
         div.charts {
-            (chart::traffic(samples, None))
-            (chart::draw("New workflows", &[workflows]))
+            @for overview in overviews { (overview.charts) }
             (chart::draw("Raft groups with problems", &groups))
         }
     }
@@ -196,13 +183,12 @@ mod tests {
         status.disk_bytes = 100 << 30;
         status.disk_free_bytes = 9 << 30;
         let hung = ProblemType::critical("disk_hung", "node", Area::Machine).of("core-1", "a disk hangs", "");
-        let page = render(&report, &[hung], None, &[]);
+        let page = render(&report, &[hung], None, &History::default(), &[]);
         assert_eq!(page.parts[0].id, "problems");
         let problems = part(&page, "problems");
         assert!(problems.contains("a disk hangs"), "{problems}");
         assert!(part(&page, "nodes").contains(&state(Tone::Bad, "disk hung").into_string()));
-        assert!(part(&page, "work").contains("at least 2,000"), "the offline partition is missing in the sum");
-        assert!(!problems.contains("No problems") && part(&page, "work").contains("2 of 3"));
+        assert!(!problems.contains("No problems"));
         assert!(
             part(&page, "nodes").contains("2025-12-21 12:31:05"),
             "the incarnation is shown as the time of the start"

@@ -41,7 +41,7 @@ impl Node {
     }
 
     fn bytes(&self) -> usize {
-        read_lock(&self.samples.state).bytes
+        read_lock(&self.samples.state).store.bytes()
     }
 }
 

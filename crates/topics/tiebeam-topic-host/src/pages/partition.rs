@@ -4,9 +4,11 @@ use std::collections::BTreeMap;
 
 use tiebeam_api::{GroupHealth, PartitionStatus, ProblemKind};
 use tiebeam_dashboard::PageError;
-use tiebeam_dashboard::report::{Report, lag};
+use tiebeam_dashboard::report::Report;
 use tiebeam_topics::catalog::{PartitionMeta, Retention, TopicMeta};
 use tiebeam_wire::{GroupId, NodeId};
+
+use super::lag::lag;
 
 /// A partition of a topic.
 #[derive(Clone, Copy, Debug)]

@@ -6,15 +6,16 @@ use futures::FutureExt as _;
 use maud::{Markup, html};
 use tiebeam_api::problems::{Area, ClusterProblem};
 use tiebeam_dashboard::elements::{Nodes, Tone, count, grouped, pager, size, tile, unknown};
-use tiebeam_dashboard::report::{Report, lags};
+use tiebeam_dashboard::report::Report;
 use tiebeam_dashboard::{Address, Context, PageError, View, health, resource};
 use tiebeam_topics::Topics;
 use tiebeam_topics::settings::{SETTINGS, TopicConfig};
 
 use super::consumer_group::{Members, members};
+use super::lag::lags;
 use super::partition::{Partition, partitions_of};
 use super::topics::{DEAD_LETTERS, find, group_link, sum};
-use super::{publish, queues, records, search, topic_actions};
+use super::{publish, queues, records, search, topic_actions, traffic};
 
 /// The maximum number of partitions of a page.
 const PARTITIONS_MAX: usize = 25;
@@ -44,7 +45,7 @@ pub(super) async fn detail(topics: Topics, context: &Context, address: &Address)
         .part("problems", health::problems(problems.map(|problem| (problem, None))))
         .part("reader-problems", of_readers)
         .part("totals", totals(name, &report))
-        .part("charts", html! { div.charts { (context.traffic_charts(name)) } })
+        .part("charts", html! { div.charts { (traffic::topic_charts(context.history(), name)) } })
         .part("groups", groups(name, &partitions, members.as_ref()))
         .part("queues", queues)
         .part("partitions", partitions_table(address, Nodes(&report.view), &partitions)?)

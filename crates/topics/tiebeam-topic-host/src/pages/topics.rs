@@ -7,13 +7,15 @@ use std::time::Duration;
 use maud::{Markup, html};
 use tiebeam_api::{PartitionStatus, TopicHealth};
 use tiebeam_dashboard::elements::{Tone, decimal, duration, empty, grouped, pager, size, state, topic_link, unknown};
-use tiebeam_dashboard::report::{Report, lags};
+use tiebeam_dashboard::report::Report;
 use tiebeam_dashboard::{Address, Component, Context, PageError, View, health, link};
 use tiebeam_topics::Topics;
 use tiebeam_topics::catalog::{Retention, TopicError, TopicMeta};
 use tiebeam_topics::settings::TopicConfig;
 
+use super::lag::lags;
 use super::partition::reported_topic;
+use super::traffic;
 
 /// The maximum number of topics of a page.
 const ROWS_MAX: usize = 100;
@@ -30,13 +32,13 @@ pub(super) const DEAD_LETTERS: &str = ".dead-letter";
 pub(super) async fn list(topics: Topics, context: &Context, address: &Address) -> View {
     let catalog = tiebeam_world::timeout(OPTIONAL_TIMEOUT, topics.list());
     let (catalog, report) = futures::future::join(catalog, context.report()).await;
-    render(address, catalog.ok().and_then(Result::ok).as_deref(), &report, &context.record_rates())
+    render(address, catalog.ok().and_then(Result::ok).as_deref(), &report, &traffic::rates(context.history()))
 }
 
 /// Returns the topics and their consumer groups. Topics of dead letters are left out.
 pub(super) async fn components(context: &Context) -> Vec<Component> {
     let report = context.report().await;
-    let rates = context.record_rates();
+    let rates = traffic::rates(context.history());
     let mut components = Vec::new();
     for (name, topic) in rows(None, &report).into_iter().filter(|(name, _)| !name.ends_with(DEAD_LETTERS)) {
         let kept =

@@ -12,23 +12,25 @@ const OVERHEAD_BYTES: usize = 32;
 
 /// The samples of all series of a metric.
 #[derive(Debug)]
-pub(super) struct StoredMetric {
+pub struct StoredMetric {
     help: String,
-    pub(super) kind: Kind,
+    /// How its values behave. If a sample has another kind, the metric starts anew.
+    pub kind: Kind,
     /// The bounds of the buckets; empty unless it is a histogram.
-    pub(super) bounds: &'static [f64],
+    pub bounds: &'static [f64],
     /// Sorted by labels.
-    pub(super) series: Vec<StoredSeries>,
+    pub series: Vec<StoredSeries>,
     /// The number of series that may be kept, after the byte limit was reached.
     pub(super) series_max: Option<usize>,
     /// The number of series of the newest sample that weren't kept.
-    pub(super) dropped: usize,
+    pub dropped: usize,
 }
 
 /// The samples of one series.
 #[derive(Debug)]
-pub(super) struct StoredSeries {
-    pub(super) labels: Labels,
+pub struct StoredSeries {
+    /// The labels that tell this series from the others of its metric.
+    pub labels: Labels,
     growth: Growth,
     sampled: Tick,
     /// One for a number. A histogram has one for each bucket, and then one for its sum.
@@ -93,13 +95,15 @@ impl StoredMetric {
         size_of::<Self>() + OVERHEAD_BYTES + self.help.len() + series
     }
 
-    pub(super) fn view(&self, name: &str) -> MetricView {
+    /// Describes the metric for the admin API.
+    pub fn view(&self, name: &str) -> MetricView {
         let kind = match self.kind {
             Kind::Counter => MetricKind::Counter,
             Kind::Gauge => MetricKind::Gauge,
             Kind::Histogram => MetricKind::Histogram,
         };
         let labels = self.series.iter().flat_map(|series| series.labels.iter()).map(|(label, _)| label);
+
         let mut view = MetricView::new(name.to_owned(), kind, self.help.clone());
         view.labels = BTreeSet::from_iter(labels).into_iter().map(str::to_owned).collect();
         view.series = self.series.len() as u64;
@@ -108,7 +112,7 @@ impl StoredMetric {
     }
 
     /// Returns the series for which `read` gives the number of each column.
-    pub(super) fn family(&self, name: &str, read: impl Fn(&StoredSeries) -> Option<Vec<f64>>) -> Family {
+    pub fn family(&self, name: &str, read: impl Fn(&StoredSeries) -> Option<Vec<f64>>) -> Family {
         let series = self.series.iter().filter_map(|series| {
             let mut numbers = read(series)?;
             let last = numbers.pop()?;
@@ -130,16 +134,17 @@ impl StoredMetric {
 
 impl StoredSeries {
     /// Returns the newest value of each column.
-    pub(super) fn newest(&self) -> Option<Vec<f64>> {
+    pub fn newest(&self) -> Option<Vec<f64>> {
         self.columns.iter().map(Column::newest).collect()
     }
 
-    pub(super) fn decode(&self) -> impl Iterator<Item = Decoded> {
+    /// Decodes each column: one for a number, or the buckets of a histogram and then its sum.
+    pub fn decode(&self) -> impl Iterator<Item = Decoded> {
         self.columns.iter().map(|column| column.decode(self.growth))
     }
 
     /// Decodes a gauge as if it were a counter, so that a fall is a reset.
-    pub(super) fn decode_as_counter(&self) -> impl Iterator<Item = Decoded> {
+    pub fn decode_as_counter(&self) -> impl Iterator<Item = Decoded> {
         let growth = if self.growth == Growth::Gauge { Growth::Counter } else { self.growth };
         self.columns.iter().map(move |column| column.decode(growth))
     }

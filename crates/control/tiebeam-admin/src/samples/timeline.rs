@@ -1,4 +1,4 @@
-//! The times of a node's samples.
+//! The times of a store's samples.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -15,17 +15,21 @@ const STALE_MIN: Duration = Duration::from_secs(5);
 
 /// The times of the samples that are kept. They are monotonic, so setting a clock changes no query.
 #[derive(Debug, Default)]
-pub(super) struct Timeline {
+pub struct Timeline {
     oldest: Tick,
     times: VecDeque<Instant>,
 }
 
 /// The samples between which an increase is counted.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Span {
-    pub(super) from: Tick,
-    pub(super) to: Tick,
-    pub(super) length: Duration,
+#[non_exhaustive]
+pub struct Span {
+    /// The sample after which the increase begins.
+    pub from: Tick,
+    /// The last sample that counts.
+    pub to: Tick,
+    /// The time between the two; never zero, so a rate can divide by it.
+    pub length: Duration,
 }
 
 impl Timeline {
@@ -36,6 +40,7 @@ impl Timeline {
             self.times.push_back(at);
         }
         self.times.push_back(at);
+
         while self.times.len() > 2 && at.since(self.times[1]) >= retention {
             self.times.pop_front();
             self.oldest += 1;
@@ -47,12 +52,18 @@ impl Timeline {
         self.oldest
     }
 
-    pub(super) fn newest_time(&self) -> Option<Instant> {
+    /// Returns when the newest sample was taken; none before the first one.
+    pub fn newest_time(&self) -> Option<Instant> {
         self.times.back().copied()
     }
 
+    /// Returns each sample with its time, the oldest first.
+    pub(super) fn samples(&self) -> impl Iterator<Item = (Tick, Instant)> {
+        (self.oldest..).zip(self.times.iter().copied()).filter(|(tick, _)| *tick > 0)
+    }
+
     /// Returns how far back the samples reach.
-    pub(super) fn covered(&self, now: Instant) -> Duration {
+    pub fn covered(&self, now: Instant) -> Duration {
         self.times.front().map_or(Duration::ZERO, |oldest| now.since(*oldest))
     }
 
@@ -62,10 +73,11 @@ impl Timeline {
 
     /// Returns the span that covers `window` and ends `age` before `now`; none if there is no recent sample at its end.
     /// It has at least one interval, and begins at the oldest sample at the earliest.
-    pub(super) fn span(&self, now: Instant, age: Duration, window: Duration, interval: Duration) -> Option<Span> {
+    pub fn span(&self, now: Instant, age: Duration, window: Duration, interval: Duration) -> Option<Span> {
         let last_before = |age| self.times.partition_point(|time| now.since(*time) >= age).saturating_sub(1);
         let to = last_before(age);
         let from = last_before(age.saturating_add(window)).min(to.checked_sub(1)?);
+
         let is_recent = now.since(self.times[to]) <= age.saturating_add(STALE_MIN.max(interval * STALE_INTERVALS));
         let length = Some(self.times[to].since(self.times[from])).filter(|length| !length.is_zero());
         let [from, to] = [from, to].map(|index| self.oldest + index as Tick);

@@ -6,8 +6,8 @@
 
 use std::collections::VecDeque;
 
-/// The number of a sample. All metrics of a node are sampled together.
-pub(super) type Tick = u64;
+/// The number of a sample. All metrics of a store are sampled together.
+pub type Tick = u64;
 
 /// The value while a series doesn't exist.
 pub(super) const ABSENT: f64 = f64::NAN;
@@ -70,10 +70,12 @@ impl Column {
         if value.to_bits() == self.last.value.to_bits() {
             return;
         }
+
         // Doubling would leave up to half of the memory unused.
         if self.encoded.capacity() - self.encoded.len() < 20 {
             self.encoded.reserve_exact(32 + self.encoded.len() / 8);
         }
+
         let is_integer = |value: f64| value.abs() <= INTEGER_MAX && value.fract() == 0.0;
         let has_difference = is_integer(value) && is_integer(self.last.value);
         self.push_integer((tick - self.last.tick) << 1 | u64::from(has_difference));
@@ -103,6 +105,7 @@ impl Column {
     pub(super) fn decode(&self, growth: Growth) -> Decoded {
         let mut bytes = self.encoded.iter().copied();
         let changes = std::iter::successors(Some(self.first), |change| change.next(&mut bytes));
+
         let mut before = if growth == Growth::CounterFromZero { 0.0 } else { ABSENT };
         let mut total = 0.0;
         let with_total = |change: Change| {
@@ -155,15 +158,16 @@ fn read_integer(bytes: &mut impl Iterator<Item = u8>) -> Option<u64> {
 
 /// The changes of a column, each with the increase up to it.
 #[derive(Debug)]
-pub(super) struct Decoded(Vec<(Change, f64)>);
+pub struct Decoded(Vec<(Change, f64)>);
 
 impl Decoded {
-    pub(super) fn value(&self, tick: Tick) -> Option<f64> {
+    /// Returns the value in a sample; none if the number was absent then.
+    pub fn value(&self, tick: Tick) -> Option<f64> {
         self.up_to(tick).last().map(|(change, _)| change.value).filter(|value| !value.is_nan())
     }
 
     /// Returns the increase from one sample to a later one; none if the number was absent in all samples after `from`.
-    pub(super) fn increase(&self, from: Tick, to: Tick) -> Option<f64> {
+    pub fn increase(&self, from: Tick, to: Tick) -> Option<f64> {
         let total = |tick| self.up_to(tick).last().map_or(0.0, |(_, total)| *total);
         let mut within = self.up_to(to).iter().skip(self.up_to(from + 1).len().saturating_sub(1));
         within.any(|(change, _)| !change.value.is_nan()).then(|| total(to) - total(from))
