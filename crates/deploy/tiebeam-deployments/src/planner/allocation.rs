@@ -151,8 +151,7 @@ impl Allocation {
     /// its state.
     pub(super) fn has_state(&self, host: &Host) -> bool {
         let is_down = |it: &InstanceReport| matches!(it.state, InstanceState::Failed(_) | InstanceState::Unhealthy(_));
-        self.assignment.module.is_some()
-            && host.reported(self.assignment.id).is_some_and(|allocation| !is_down(allocation))
+        self.assignment.module.is_some() && host.reported(self.assignment.id).is_some_and(|reported| !is_down(reported))
     }
 
     /// Returns whether it has given up an upgrade, and kept its code.

@@ -237,7 +237,7 @@ impl Engine for Onnx {
         })
     }
 
-    fn ended(&self) -> BoxFuture<'_, LoadError> {
+    fn ended(&self) -> BoxFuture<'_, String> {
         self.runtime.ended().boxed()
     }
 

@@ -198,10 +198,13 @@ mod tests {
     #[test]
     fn rules_for_texts_are_optional() {
         let folder = tempfile::tempdir().unwrap();
-        assert_eq!(TextRules::read(folder.path()), Ok(TextRules::default()));
+        assert_eq!(TextRules::read(folder.path()).unwrap(), TextRules::default());
         let json = r#"{"max_seq_length": 256, "do_lower_case": true}"#;
         std::fs::write(folder.path().join("sentence_bert_config.json"), json).unwrap();
-        assert_eq!(TextRules::read(folder.path()), Ok(TextRules { max_seq_length: Some(256), do_lower_case: true }));
+        assert_eq!(
+            TextRules::read(folder.path()).unwrap(),
+            TextRules { max_seq_length: Some(256), do_lower_case: true }
+        );
     }
 
     #[test]
