@@ -28,7 +28,7 @@ fn config(founding: Founding) -> GroupConfig {
 }
 
 /// Awaits `future`. If that takes too long, fails with `what` and the status of each replica.
-async fn until<T>(cluster: &Cluster, what: &str, future: impl Future<Output = T>) -> T {
+async fn in_time<T>(cluster: &Cluster, what: &str, future: impl Future<Output = T>) -> T {
     tiebeam_world::timeout(TIMEOUT, future).await.unwrap_or_else(|_| {
         let replicas: BTreeMap<_, _> =
             cluster.nodes.iter().map(|(id, node)| (id, node.groups.status_of(MOVED))).collect();
