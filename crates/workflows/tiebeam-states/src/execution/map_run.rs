@@ -226,10 +226,11 @@ impl MapRuns {
                 return false;
             }
 
-            bytes += 256 + iteration.item.expanded_bytes() + iteration.failure().1.map_or(0, str::len);
+            let (error, cause) = iteration.failure();
+            bytes += 256 + iteration.item.expanded_bytes() + cause.map_or(0, str::len);
             listed += 1;
             if bytes > DETAILED_FAILURES_BYTES {
-                let error = iteration.failure().0.map(Arc::from);
+                let error = error.map(Arc::from);
                 iteration.item = Value::Null;
                 iteration.history.clear();
                 let stopped_ms = iteration.state.stopped_ms.unwrap_or_default();
