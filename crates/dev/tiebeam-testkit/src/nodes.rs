@@ -63,11 +63,13 @@ impl Nodes {
         let count = cores + edges;
         let folder = TempDir::new_in(parent)?;
         let authority = Authority::create(&folder.path().join("ca"), CLUSTER)?;
+
         // Held until all are known, so that no port is taken twice.
         let sockets: Vec<_> = (0..=count).map(|_| UdpSocket::bind(LOOPBACK)).collect::<Result<_, _>>()?;
         let listeners: Vec<_> = (0..=count).map(|_| TcpListener::bind(LOOPBACK)).collect::<Result<_, _>>()?;
         let quic: Vec<_> = sockets.iter().map(UdpSocket::local_addr).collect::<Result<_, _>>()?;
         let http: Vec<_> = listeners.iter().map(TcpListener::local_addr).collect::<Result<_, _>>()?;
+
         let core_entries: Vec<_> = (0..cores).map(|i| format!("{} = \"{}\"", i + 1, quic[i])).collect();
         let core_entries = core_entries.join(", ");
         for i in 0..=count {
@@ -79,6 +81,7 @@ impl Nodes {
             if role == Role::Core {
                 fs::write(folder.path().join(format!("certs/{name}.founding-permit")), "")?;
             }
+
             let root = folder.path().display();
             let text = format!(
                 "[node]\nid = {}\nname = \"{name}\"\nrole = \"{role}\"\ndir = \"{root}/{name}\"\n\n\
