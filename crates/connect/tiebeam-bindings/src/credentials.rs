@@ -127,6 +127,8 @@ impl CredentialSource {
         let seconds = field("expires_in").and_then(Value::as_i64).and_then(|seconds| u32::try_from(seconds).ok());
         let lifetime = Duration::from_secs(seconds.map_or(TOKEN_SECONDS_DEFAULT, u64::from));
 
+        tracing::debug!(task = task.key, ?lifetime, "connection got a new token");
+
         let mut tokens = lock(&self.tokens);
         tokens.retain(|_, (_, renewal)| now < *renewal);
         // The margin keeps a token from expiring on its way.
@@ -141,6 +143,7 @@ impl CredentialSource {
             Ok(result) => Ok(redact_value(&Redactor::for_data(&used.secrets), &result)),
             Err(error) => {
                 if error.error.ends_with(".401") {
+                    tracing::debug!("request got status 401, so its token, if it had one, isn't used again");
                     lock(&self.tokens).retain(|_, (token, _)| !used.secrets.contains(&format!("Bearer {token}")));
                 }
                 Err(used.redact_error(error))

@@ -104,6 +104,7 @@ impl BindingHost {
                     "{name} has no binding, and may not call this cluster; hint: {hint}"
                 )));
             }
+            tracing::debug!(task = call.key, %name, "task has no binding, so it calls this cluster's workflows");
             return self.step_functions.run(call.clone()).await.map(Dispatched::Done);
         }
 

@@ -89,6 +89,7 @@ pub(crate) async fn run(
         if let Some(receipt) = &receipt
             && let Some(stored) = kv.get(&receipt.key).await.map_err(|error| failed(&error))?
         {
+            tracing::debug!(task = task.call.key, "an earlier attempt has changed the item, so its result is returned");
             return Ok(result(task, "Attributes", parse(&stored.value)));
         }
 
@@ -119,11 +120,14 @@ pub(crate) async fn run(
                 }
                 return Ok(result(task, "Attributes", returned));
             }
-            TxnReply::Conflict(_) => {}
+            TxnReply::Conflict(_) => {
+                tracing::debug!(task = task.call.key, "item has changed meanwhile, reading it again");
+            }
             TxnReply::Invalid(reason) if has_new_lease || !reason.contains("lease") => {
                 return Err(dynamo_error(task, None, reason));
             }
             TxnReply::Invalid(_) => {
+                tracing::debug!(task = task.call.key, "lease of the receipt has ended, retrying with a new one");
                 receipts.forget_lease();
                 has_new_lease = true;
             }

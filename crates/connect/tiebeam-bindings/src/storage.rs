@@ -187,6 +187,7 @@ async fn put(task: &BoundTask, builder: AmazonS3Builder, body: Option<String>) -
     let bucket = builder.clone().build().map_err(binding_failed)?;
     let mut written = bucket.put_opts(&path, payload.clone(), options.clone()).await;
     if written.as_ref().is_err_and(may_need_checksum) {
+        tracing::debug!(task = task.call.key, "storage refused the object, retrying with a checksum");
         let bucket = builder.with_checksum_algorithm(Checksum::SHA256).build().map_err(binding_failed)?;
         written = bucket.put_opts(&path, payload, options).await;
     }

@@ -66,6 +66,11 @@ impl BindingStore {
                 {
                     return Err(Problem::unavailable(StoreError::unreadable(&BINDINGS, &entry.name)));
                 }
+                tracing::debug!(
+                    ?revision,
+                    unreadable = record.unreadable.len(),
+                    "bindings have changed, and were read again"
+                );
                 Arc::new(record.completed_from(&bindings))
             }
             // With this status, tasks wait for a repair instead of failing.

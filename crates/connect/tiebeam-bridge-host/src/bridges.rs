@@ -256,6 +256,11 @@ impl Bridges {
         while let Some(owner) = self.0.context.kv.get(&owner_key(name)).await?.filter(|owner| owner.created <= revision)
         {
             if tiebeam_world::now() >= deadline {
+                tracing::debug!(
+                    bridge = name,
+                    done,
+                    "former version hasn't stopped in time, so the change isn't confirmed"
+                );
                 let reason = format!("still runs as before on {}", String::from_utf8_lossy(&owner.value));
                 return Err(Problem::unavailable(format!("bridge {name} is {done}, but {reason}; hint: try again")));
             }

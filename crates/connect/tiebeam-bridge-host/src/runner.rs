@@ -14,6 +14,7 @@ use tiebeam_subsystem::Context;
 use tiebeam_topics::Topics;
 use tiebeam_world::{error_chain, sleep};
 use tokio::sync::watch;
+use tracing::Instrument as _;
 
 use crate::activity::{Activity, FAILURES_MAX};
 use crate::peers::Responder;
@@ -54,12 +55,15 @@ impl Runner {
                 () = lease.ended() => tracing::warn!(bridge = name, "bridge stops here, since its lease has ended"),
                 () = self.run_until_stopped(&bridge, stop) => tracing::info!(bridge = name, "bridge has stopped"),
             },
-            Ok(None) => {}
+            Ok(None) => tracing::debug!(bridge = name, "bridge isn't claimed: it has an owner, or has changed"),
             Err(error) => tracing::warn!(bridge = name, %error, "bridge can't be claimed"),
         }
 
-        // If this fails, the lease expires.
-        let _ = tiebeam_world::timeout(LEASE / 3, lease.revoke()).await;
+        match tiebeam_world::timeout(LEASE / 3, lease.revoke()).await {
+            Ok(Ok(())) => {}
+            Ok(Err(error)) => tracing::debug!(bridge = name, %error, "lease can't be revoked, so it expires"),
+            Err(_) => tracing::debug!(bridge = name, "lease wasn't revoked in time, so it expires"),
+        }
     }
 
     async fn claim(
@@ -95,10 +99,13 @@ impl Runner {
             let failures = activity.fail(&self.context.name, self.context.cluster.clock().now_ms(), &error.0);
             if failures <= FAILURES_MAX {
                 tracing::warn!(bridge = name, %error, failures, "bridge has failed, and will run again");
+            } else {
+                tracing::debug!(bridge = name, %error, failures, "bridge has failed again while its breaker is open");
             }
 
             let pause =
                 if failures < FAILURES_MAX { RETRY.delay(failures - 1, tiebeam_world::random()) } else { OPEN_PAUSE };
+            tracing::debug!(bridge = name, failures, ?pause, "bridge waits before its next run");
             if tiebeam_world::timeout(pause, stop.wait_for(|is_stopped| *is_stopped)).await.is_ok() {
                 return;
             }
@@ -129,7 +136,7 @@ impl Runner {
         };
 
         // In a task of its own, a bridge that is busy or panics affects no other.
-        let run = Arc::clone(&bridge).run(context.clone());
+        let run = Arc::clone(&bridge).run(context.clone()).in_current_span();
         let (sender, result) = tokio::sync::oneshot::channel();
         let _task = tiebeam_world::spawn("bridge.run", async move { drop(sender.send(run.await)) }).into_guard();
 
@@ -150,7 +157,10 @@ impl Runner {
                 Ok(Err(error)) => error.0,
                 Err(_) => "the connector has panicked".to_owned(),
             },
-            () = drained => return Ok(()),
+            () = drained => {
+                tracing::debug!(bridge = context.name, "connector hasn't drained in time, dropping its run");
+                return Ok(());
+            }
         };
         Err(BridgeError(context.secrets.redact(&error)))
     }
@@ -173,8 +183,9 @@ impl Runner {
     async fn measure_lag(&self, bridge: &StoredBridge, activity: &Activity) {
         let Some(topic) = stored::topic(&bridge.spec.from) else { return std::future::pending().await };
         loop {
-            if let Ok(lag) = self.topics.backlog(topic, &group(&bridge.spec.name)).await {
-                activity.progress.set_lag(topic, lag);
+            match self.topics.backlog(topic, &group(&bridge.spec.name)).await {
+                Ok(lag) => activity.progress.set_lag(topic, lag),
+                Err(reason) => tracing::debug!(bridge = bridge.spec.name, topic, reason, "lag can't be measured"),
             }
             sleep(LAG_INTERVAL).await;
         }

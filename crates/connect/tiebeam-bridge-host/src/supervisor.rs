@@ -13,6 +13,7 @@ use tiebeam_kv::Revision;
 use tiebeam_wire::{Instant, Role};
 use tiebeam_world::now;
 use tokio::sync::watch;
+use tracing::Instrument as _;
 
 use crate::placement::{self, Candidate};
 use crate::runner::Runner;
@@ -78,7 +79,10 @@ impl Holdings {
         loop {
             tokio::select! {
                 biased;
-                _ = stop.changed() => break,
+                _ = stop.changed() => {
+                    tracing::debug!(bridges = self.held.len(), "node stops, so its bridges finish their records");
+                    break;
+                }
                 Some(name) = self.holds.next() => {
                     // A changed bridge can start again at once. A claim that has failed waits for the next poll.
                     if self.held.remove(&name).is_some_and(|held| *held.stop.borrow()) {
@@ -104,9 +108,16 @@ impl Holdings {
     fn release(&self, runs: &Runs, candidates: &[Candidate]) {
         let is_core = self.runner.context.cluster.role() == Role::Core;
         for (name, held) in &self.held {
-            let mark = runs.marks.get(name).filter(|mark| mark.revision == held.mark);
-            if mark.is_none_or(|mark| is_core && placement::has_edge(candidates, &mark.kind)) {
-                held.stop.send_replace(true);
+            let reason = match runs.marks.get(name) {
+                None => "it is paused or deleted",
+                Some(mark) if mark.revision != held.mark => "it has changed",
+                Some(mark) if is_core && placement::has_edge(candidates, &mark.kind) => "an edge can run it",
+                Some(_) => continue,
+            };
+
+            let was_stopping = held.stop.send_replace(true);
+            if !was_stopping {
+                tracing::debug!(bridge = name, reason, "releasing bridge");
             }
         }
     }
@@ -119,6 +130,10 @@ impl Holdings {
 
         for (name, mark) in runs.marks.iter().filter(|(name, _)| !runs.owners.contains_key(*name)) {
             let since = former.get(name).copied().unwrap_or_else(now);
+            if !former.contains_key(name) {
+                let chosen = assigned.get(name.as_str());
+                tracing::debug!(bridge = name, connector = mark.kind, ?chosen, "bridge has no owner");
+            }
             self.unplaced.insert(name.clone(), since);
 
             // A core would give the bridge up again.
@@ -126,9 +141,11 @@ impl Holdings {
                 now().since(since) >= CLAIM_DELAY && (is_edge || !placement::has_edge(candidates, &mark.kind));
             let is_chosen = is_overdue || assigned.get(name.as_str()) == Some(&&*node);
             if is_chosen && self.runner.local.connectors.contains(&mark.kind) && !self.held.contains_key(name) {
+                tracing::debug!(bridge = name, is_overdue, "claiming bridge");
                 let (stop, stopped) = watch::channel(false);
                 self.held.insert(name.clone(), Held { mark: mark.revision, stop });
-                let hold = self.runner.clone().hold(name.clone(), mark.revision, stopped);
+                let span = tracing::debug_span!("bridge", bridge = name);
+                let hold = self.runner.clone().hold(name.clone(), mark.revision, stopped).instrument(span);
                 let name = name.clone();
                 self.holds.push(Box::pin(async move {
                     hold.await;

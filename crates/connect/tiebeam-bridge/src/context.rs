@@ -54,6 +54,9 @@ impl BridgeContext {
     /// Stores a record that can't be copied from or to the local `topic` in the bridge's dead-letter topic. It retries
     /// until that succeeds.
     pub async fn dead_letter(&self, topic: &str, partition: u32, record: Record, reason: &str) {
+        // The reason may quote the record, so only the letter has it.
+        tracing::debug!(bridge = self.name, topic, partition, offset = %record.offset, "record becomes a dead letter");
+
         let failed = Delivery { record, partition, attempt: 1 };
         let reason = self.secrets.redact(reason);
         dead_letters(&self.topics, &self.name).publish(topic, &failed, &reason).await;

@@ -183,7 +183,16 @@ impl Export<'_> {
             }
         });
         let new: Vec<_> = new.collect();
-        cursor.0.extend(try_join_all(new).await?);
+        let new = try_join_all(new).await?;
+        if !new.is_empty() {
+            tracing::debug!(
+                bridge = self.context.name,
+                topic = &*self.topic,
+                offsets = ?new,
+                "export begins to read partitions"
+            );
+        }
+        cursor.0.extend(new);
 
         let page = topics.read(&self.topic, cursor, &PAGE).await;
         let page = page.map_err(|error| BridgeError::new("topic can't be read", &error))?;
@@ -269,11 +278,27 @@ impl Export<'_> {
         while done < records.len() {
             let step = lock(retries).next_step(&records[done..], last);
             match step {
-                Step::Skip(count) => done += count,
+                Step::Skip(count) => {
+                    let bridge = &self.context.name;
+                    tracing::debug!(
+                        bridge,
+                        topic = &*self.topic,
+                        count,
+                        "skipping records that a failed run has written"
+                    );
+                    done += count;
+                }
                 Step::Write(count) => {
                     last = &records[done..done + count.min(WRITE_RECORDS_MAX)];
                     let written = self.write_first(sink, last).await;
                     if written.is_err() {
+                        tracing::debug!(
+                            bridge = self.context.name,
+                            topic = &*self.topic,
+                            count = last.len(),
+                            first_offset = %last[0].record.offset,
+                            "write failed, so the next run repeats its records in smaller parts"
+                        );
                         lock(retries).note_failure(&records[..done], last);
                     }
                     done += written?;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use tiebeam_topics::batch::Record;
-use tiebeam_topics::group::{Letter, REDRIVE_POLL_INTERVAL};
+use tiebeam_topics::group::{DeadLetters, Letter, LetterPage, REDRIVE_POLL_INTERVAL};
 use tiebeam_wire::checksum;
 use tiebeam_world::error_chain;
 use tokio::sync::oneshot;
@@ -36,12 +36,17 @@ struct Redrive<'a> {
 impl Redrive<'_> {
     async fn send_requested(&self) -> Result<(), BridgeError> {
         let letters = dead_letters(&self.context.topics, &self.context.name);
-        // After an error, the next poll asks again.
-        while let Ok(Some(page)) = letters.requested().await {
+        while let Some(page) = self.next_page(&letters).await {
             let mut left: Vec<&Letter> = page.letters.iter().filter(|letter| !is_notice(letter)).collect();
             while let Some(&first) = left.first() {
                 let of_topic: Vec<_> = left.extract_if(.., |letter| letter.topic == first.topic).collect();
                 let topic = self.topic.unwrap_or(&first.topic);
+                tracing::debug!(
+                    bridge = self.context.name,
+                    topic,
+                    count = of_topic.len(),
+                    "sending dead letters again"
+                );
                 match self.direction {
                     Direction::Inbound => self.publish(topic, &of_topic).await,
                     Direction::Outbound => self.export(topic, &of_topic).await?,
@@ -50,6 +55,14 @@ impl Redrive<'_> {
             letters.finish(&page).await.map_err(|error| BridgeError::new("position can't be stored", &error))?;
         }
         Ok(())
+    }
+
+    /// After an error it returns none, and the next poll asks again.
+    async fn next_page(&self, letters: &DeadLetters) -> Option<LetterPage> {
+        letters.requested().await.unwrap_or_else(|error| {
+            tracing::debug!(bridge = self.context.name, %error, "requests for a redrive can't be read");
+            None
+        })
     }
 
     /// After any error a record is a letter again, so that the others aren't repeated.

@@ -62,6 +62,20 @@ impl GraphError {
         matches!(self, Self::Transient { .. } | Self::Login(_) | Self::Unavailable(_) | Self::Timeout(_))
     }
 
+    /// Describes the error for the log, without the database's message, which may quote values.
+    pub(crate) fn summary(&self) -> &str {
+        match self {
+            Self::Refused { code, .. } | Self::Transient { code, .. } => code,
+            Self::Invalid(_) => "invalid setting, parameter or row",
+            Self::Login(_) => "login refused",
+            Self::Unavailable(_) => "unavailable",
+            Self::Timeout(_) => "timeout",
+            Self::UnknownCommit(_) => "commit not confirmed",
+            Self::ResultTooLarge { .. } => "result too large",
+            Self::Aborted(_) => "aborted by its code",
+        }
+    }
+
     /// Classifies an error of the driver from before the commit.
     pub(crate) fn of_driver(error: neo4rs::Error) -> Self {
         use Neo4jClientErrorKind::{FatalDiscovery, Security, SessionExpired};

@@ -85,10 +85,14 @@ impl Pool {
 
             let pause = BACKOFF.delay(attempts, tiebeam_world::random());
             attempts += 1;
+            let url = &self.config.setting.url;
             if !may_repeat || attempts == ATTEMPTS_MAX || pause >= left() {
+                tracing::debug!(url, reason = error.summary(), attempts, may_repeat, "giving up the transaction");
                 // Any other error would promise that the call has had no effect.
                 return Err(unconfirmed.unwrap_or(error));
             }
+
+            tracing::debug!(url, reason = error.summary(), attempts, ?pause, "transaction failed, retrying");
             tiebeam_world::sleep(pause).await;
         }
     }
@@ -119,6 +123,8 @@ impl Pool {
         };
         if is_reusable {
             lock(&self.idle).push(connection);
+        } else {
+            tracing::debug!(url = self.config.setting.url, "connection can't be used after its failure, closing it");
         }
         result
     }

@@ -23,14 +23,16 @@ impl Pools {
     pub(crate) async fn get(&self, name: &str) -> Result<Arc<Pool>, GraphError> {
         let config = Config::read(&*self.source, name).await;
         let mut open = lock(&self.open);
-        if matches!(config, Err(GraphError::Invalid(_))) {
-            open.remove(name);
+        if matches!(config, Err(GraphError::Invalid(_))) && open.remove(name).is_some() {
+            tracing::debug!(database = name, "setting is missing or invalid, closing the pool");
         }
 
         let config = config?;
         if let Some(pool) = open.get(name).filter(|pool| *pool.config == config) {
             return Ok(Arc::clone(pool));
         }
+
+        tracing::debug!(database = name, setting_has_changed = open.contains_key(name), "opening a pool");
         let pool = Arc::new(Pool::new(name, config));
         open.insert(name.to_owned(), Arc::clone(&pool));
         Ok(pool)

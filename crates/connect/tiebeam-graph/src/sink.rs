@@ -165,6 +165,12 @@ impl Write<'_> {
                 is_checked = true;
                 self.sink.try_without_records().await?;
             }
+            tracing::debug!(
+                graph = ?self.sink.graph,
+                reason = error.summary(),
+                records = batch.len(),
+                "batch was refused, looking for the record at fault"
+            );
             match batch {
                 // A race of two transactions that merge the same node also violates a constraint, but only once.
                 [record] if suspect.replace(record.index) != Some(record.index) => pending.push(batch),
@@ -172,6 +178,11 @@ impl Write<'_> {
                 _ => pending.extend([&batch[batch.len() / 2..], &batch[..batch.len() / 2]]),
             }
             if self.refused.len() >= UNPROVEN_REFUSALS_MAX && !is_proven() {
+                tracing::debug!(
+                    graph = ?self.sink.graph,
+                    refused = self.refused.len(),
+                    "statement has never succeeded, giving up"
+                );
                 break;
             }
         }

@@ -67,7 +67,10 @@ impl<T: FromClientConfigAndContext<Reports> + Send + Sync + 'static> Client<T> {
                 Err(error) if deadline.since(tiebeam_world::now()) <= 2 * RETRY_PAUSE => {
                     return Err(self.failure(what, &error));
                 }
-                Err(_) => tiebeam_world::sleep(RETRY_PAUSE).await,
+                Err(error) => {
+                    tracing::debug!(brokers = self.brokers.addresses, what, %error, "Kafka call failed, retrying");
+                    tiebeam_world::sleep(RETRY_PAUSE).await;
+                }
             }
         }
     }

@@ -28,6 +28,7 @@ use tiebeam_topics::internal::InternalTopic;
 use tiebeam_topics::partition::Retention;
 use tiebeam_world::TaskGuard;
 use tokio::sync::{mpsc, watch};
+use tracing::Instrument as _;
 
 use self::copier::{Copier, Survey};
 use self::groups::GroupOffsets;
@@ -171,7 +172,15 @@ impl Mirror {
         };
 
         let changed = match found {
-            Ok(topic) if topic.partitions.len() < count as usize => topics.add_partitions(&name, count).await,
+            Ok(topic) if topic.partitions.len() < count as usize => {
+                tracing::debug!(
+                    bridge = self.run.context.name,
+                    topic = name,
+                    count,
+                    "source has more partitions, growing its copy"
+                );
+                topics.add_partitions(&name, count).await
+            }
             Err(TopicError::NotFound(_)) => return self.create_copy(source, &name, count).await,
             found => found,
         };
@@ -182,6 +191,12 @@ impl Mirror {
     async fn create_copy(&self, source: &str, name: &str, partitions: u32) -> Result<TopicMeta, BridgeError> {
         let topics = &self.run.context.topics;
         let brokers = &self.run.reader.client.brokers;
+        tracing::debug!(
+            bridge = self.run.context.name,
+            topic = name,
+            partitions,
+            "Kafka topic has no copy, creating it"
+        );
         let topic = NewTopic { name: name.to_owned(), partitions, replicas: None, retention: Retention::default() };
         let settings = topic_settings(brokers, source).await?;
         let created = if settings.is_empty() {
@@ -201,6 +216,9 @@ impl Mirror {
     }
 
     fn start(&mut self, source: SourcePartition, target: PartitionMeta) {
+        let is_replacement = self.copiers.contains_key(&source);
+        tracing::debug!(bridge = self.run.context.name, %source, is_replacement, "starting to copy Kafka partition");
+
         let (surveys, surveyed) = watch::channel(Survey::default());
         let copy = Copier::run(Arc::clone(&self.run), source.clone(), target.clone(), surveyed);
         let failures = self.failures.clone();
@@ -213,7 +231,8 @@ impl Mirror {
             }
         };
 
-        let task = tiebeam_world::spawn("kafka.copier", task).into_guard();
+        let span = tracing::debug_span!("partition", topic = &*source.topic, partition = source.number);
+        let task = tiebeam_world::spawn("kafka.copier", task.instrument(span)).into_guard();
         self.copiers.insert(source, Running { target, surveys, _task: task });
     }
 

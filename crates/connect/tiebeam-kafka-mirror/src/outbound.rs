@@ -17,6 +17,7 @@ use tiebeam_bridge::{
 use tiebeam_topics::catalog::TopicError;
 use tiebeam_world::TaskGuard;
 use tokio::sync::watch;
+use tracing::Instrument as _;
 
 use crate::client::{Client, cluster_id, partition_counts};
 use crate::provenance::Provenance;
@@ -80,6 +81,7 @@ pub(crate) async fn run(settings: Arc<Settings>, context: BridgeContext) -> Resu
             () = context.stopped() => break Ok(()),
             Some(ended) = exports.next() => {
                 let (topic, result): (String, Result<(), BridgeError>) = ended;
+                tracing::debug!(bridge = context.name, topic, has_failed = result.is_err(), "export has ended");
                 targets.remove(&topic);
                 if result.is_err() {
                     break result;
@@ -91,9 +93,10 @@ pub(crate) async fn run(settings: Arc<Settings>, context: BridgeContext) -> Resu
                     Err(error) => break Err(error),
                 };
                 for (topic, target) in new {
+                    tracing::debug!(bridge = context.name, topic, remote = target.topic, "starting to export topic");
                     let (ended, end) = tokio::sync::oneshot::channel();
                     let sink = Arc::clone(&target);
-                    let task = async move { drop(ended.send(sink.export().await)) };
+                    let task = async move { drop(ended.send(sink.export().await)) }.in_current_span();
                     targets.insert(topic.clone(), (target, tiebeam_world::spawn("kafka.export", task).into_guard()));
                     let panicked = BridgeError(format!("export of {topic} has panicked"));
                     exports.push(async move { (topic, end.await.unwrap_or(Err(panicked))) });
@@ -195,7 +198,10 @@ impl Target {
         let Run { settings, context, .. } = &*self.run;
         let Err(error) = export(context, source, self).await else { return Ok(()) };
         match context.topics.find_latest(source).await {
-            Err(TopicError::NotFound(_)) if settings.selection.name().is_none() => Ok(()),
+            Err(TopicError::NotFound(_)) if settings.selection.name().is_none() => {
+                tracing::debug!(bridge = context.name, topic = source, "topic was deleted, so only its export ends");
+                Ok(())
+            }
             _ => Err(error),
         }
     }
@@ -226,8 +232,13 @@ impl Target {
                 _ => admin.create_partitions([&NewPartitions::new(topic, wanted as usize)], &options).await,
             };
             match results.map_err(|error| admin.failure(&what, &error))?.pop() {
-                // Somebody else was first.
-                Some(Err((_, RDKafkaErrorCode::TopicAlreadyExists | RDKafkaErrorCode::InvalidPartitions))) => {}
+                Some(Err((_, RDKafkaErrorCode::TopicAlreadyExists | RDKafkaErrorCode::InvalidPartitions))) => {
+                    tracing::debug!(
+                        bridge = self.run.context.name,
+                        topic,
+                        "somebody else has created or grown the topic"
+                    );
+                }
                 Some(Err((_, code))) => return Err(admin.failure(&what, &KafkaError::AdminOp(code))),
                 _ => tracing::info!(bridge = self.run.context.name, topic, wanted, "Kafka topic got its partitions"),
             }

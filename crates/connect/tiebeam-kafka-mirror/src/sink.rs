@@ -96,6 +96,7 @@ impl Writer {
     pub(crate) async fn producer(&self) -> Result<Arc<ProducerClient>, BridgeError> {
         let mut producer = self.producer.lock().await;
         if producer.client().fatal_error().is_some() {
+            tracing::debug!(brokers = self.brokers.addresses, "producer has failed for good, opening a new one");
             *producer = open_producer(&self.brokers, AfterFailure::Stop).await?;
         }
         Ok(Arc::clone(&producer))
@@ -140,6 +141,7 @@ impl Writer {
     /// Finds the records that are at fault: a broker refuses a whole batch for one of them.
     async fn write_singly(&self, topic: &str, entries: Vec<Entry>) -> Result<Vec<Rejection>, BridgeError> {
         use RDKafkaErrorCode::{InvalidRecord, InvalidTimestamp, MessageBatchTooLarge, MessageSizeTooLarge};
+        tracing::debug!(topic, count = entries.len(), "Kafka has refused records, writing them one by one");
         let producer = open_producer(&self.brokers, AfterFailure::Continue).await?;
         let mut rejections = Vec::new();
         for entry in entries {

@@ -191,6 +191,7 @@ impl Member {
         let topics = topics.clone();
         let subscribe = move || subscriber.subscribe(&topics.iter().map(String::as_str).collect::<Vec<_>>());
         blocking(subscribe).await?.map_err(|error| client.failure("topics can't be subscribed to", &error))?;
+        tracing::debug!(brokers = brokers.addresses, group, "Kafka source has subscribed");
         Ok(Self { client, emitted: Mutex::default() })
     }
 

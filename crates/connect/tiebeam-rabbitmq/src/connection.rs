@@ -96,6 +96,7 @@ impl Connection {
         });
 
         let amqp = within_timeout(broker, "can't connect", connect).await?;
+        tracing::debug!(%broker, name, "connected to RabbitMQ");
         Ok(Self { inner: Arc::new(Inner { amqp, _socket: socket }), broker: broker.clone(), removed })
     }
 
@@ -198,7 +199,9 @@ impl Drop for Connection {
 impl Inner {
     async fn close(&self) {
         // The socket is shut down in any case.
-        let _ = tiebeam_world::timeout(CLOSE_TIMEOUT, self.amqp.close(REPLY_SUCCESS, "OK".into())).await;
+        if tiebeam_world::timeout(CLOSE_TIMEOUT, self.amqp.close(REPLY_SUCCESS, "OK".into())).await.is_err() {
+            tracing::debug!("broker hasn't confirmed in time that the connection is closed");
+        }
     }
 }
 

@@ -115,6 +115,10 @@ impl Destination {
             let mut blocked = lock(&self.blocked.0);
             blocked.take_if(|connection| !connection.is_blocked());
             if blocked.is_some() {
+                tracing::debug!(
+                    broker = %self.broker,
+                    "broker still blocks the last connection, so no new one is opened"
+                );
                 return Err(self.alarm());
             }
         }
@@ -200,6 +204,10 @@ impl RabbitSink {
         match self.publisher.lock().await.publish_all(&self.connection, messages).await {
             Ok(more) => rejections.extend(more),
             Err(_) if self.connection.is_blocked() => {
+                tracing::debug!(
+                    broker = %self.destination.broker,
+                    "broker blocks publishers, keeping the connection to see the alarm end"
+                );
                 *lock(&self.destination.blocked.0) = Some(Arc::clone(&self.connection));
                 return Err(self.destination.alarm());
             }

@@ -71,6 +71,7 @@ fn to_json(value: &AMQPValue) -> (Value, Value) {
             return (values.into(), kinds.into());
         }
     };
+
     (json, kind.into())
 }
 

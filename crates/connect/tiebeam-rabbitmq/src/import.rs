@@ -106,7 +106,10 @@ impl Run<'_> {
                 received = self.receive(wave, consumer, window, &sender) => received,
                 () = sender.closed() => Ok(()),
                 () = self.context.stopped() => Ok(()),
-                () = self.topic_has_grown() => Ok(()),
+                () = self.topic_has_grown() => {
+                    tracing::debug!(bridge = self.context.name, "topic has new partitions, so the import begins again");
+                    Ok(())
+                }
             }
         };
 
@@ -129,6 +132,11 @@ impl Run<'_> {
             && tiebeam_world::now() < deadline
             && self.connection.find_queue(status, queue).await?.consumer_count() > 0
         {
+            tracing::debug!(
+                bridge = self.context.name,
+                queue,
+                "queue has a consumer that may be an earlier run, waiting"
+            );
             tiebeam_world::sleep(POLL_INTERVAL / 4).await;
         }
 
@@ -160,6 +168,9 @@ impl Run<'_> {
                 let reason = "it came from this topic, and a consumer has rejected it or it has expired";
                 self.context.dead_letter(&self.import.topic, 0, record, reason).await;
             } else if is_duplicate || has_returned {
+                if is_duplicate {
+                    tracing::debug!(bridge = self.context.name, tag, "skipping a message that the topic has already");
+                }
                 self.context.progress.skipped(1);
             } else {
                 loops::add_place(&mut record, place);

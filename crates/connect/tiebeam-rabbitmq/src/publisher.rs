@@ -86,7 +86,14 @@ impl Publisher {
                     rejections.push(Rejection { index: sent[0].0, reason });
                     Vec::new()
                 }
-                Outcome::Invalid(_) => sent,
+                Outcome::Invalid(_) => {
+                    tracing::debug!(
+                        broker = %connection.broker,
+                        count,
+                        "broker refuses one of the messages, looking for it"
+                    );
+                    sent
+                }
                 Outcome::Confirmed(confirmations) => {
                     let refused = settle(sent, confirmations, &mut rejections)?;
                     if refused.len() < count {
@@ -95,11 +102,24 @@ impl Publisher {
                     if !refused.is_empty() && !self.note_if_full(connection).await? {
                         let indexes: Vec<usize> = refused.iter().map(|(index, _)| *index).collect();
                         let Some(pause) = refusals.count(indexes, connection.broker.timeout) else {
+                            tracing::debug!(
+                                broker = %connection.broker,
+                                exchange = self.exchange.as_str(),
+                                count = refused.len(),
+                                "a queue has refused messages too often, rejecting them"
+                            );
                             waiting.extend(refused);
                             self.reject_refused(&mut waiting, &refusals, &mut rejections);
                             count_max = usize::MAX;
                             continue;
                         };
+                        tracing::debug!(
+                            broker = %connection.broker,
+                            exchange = self.exchange.as_str(),
+                            count = refused.len(),
+                            ?pause,
+                            "a queue has refused messages, retrying"
+                        );
                         tiebeam_world::sleep(pause).await;
                     }
                     refused
@@ -135,8 +155,20 @@ impl Publisher {
     /// Notes the length of the only queue after a refusal. Returns whether it has messages whose departure makes room.
     async fn note_if_full(&mut self, connection: &Connection) -> Result<bool, BridgeError> {
         let length = self.queue_length(connection).await?;
-        self.set_full((length > 0).then(|| FullQueue::after_refusal(self.full_queue(), length, tiebeam_world::now())));
-        Ok(length > 0)
+        if length == 0 {
+            self.set_full(None);
+            return Ok(false);
+        }
+
+        let queue = self.queue.as_ref().map(|queue| queue.name.as_str());
+        tracing::debug!(
+            broker = %connection.broker,
+            queue,
+            length,
+            "queue seems full, waiting for its length to change"
+        );
+        self.set_full(Some(FullQueue::after_refusal(self.full_queue(), length, tiebeam_world::now())));
+        Ok(true)
     }
 
     async fn is_still_full(&mut self, connection: &Connection) -> Result<bool, BridgeError> {

@@ -43,6 +43,7 @@ impl Relay {
             if peer == client {
                 break socket;
             }
+            tracing::debug!(%peer, "relay refuses a connection that isn't that of its client");
         };
 
         socket.set_nodelay(true)?;
@@ -50,6 +51,7 @@ impl Relay {
         let (from_broker, to_broker) = broker.split();
         let received = async move {
             if let Err(error) = receive(from_broker, &mut to_client, repair).await {
+                tracing::debug!(%error, "connection to the broker has failed, ending the relay");
                 failure.get_or_init(|| error);
             }
             drop(to_client);

@@ -127,6 +127,12 @@ impl Repair {
         if payload.removed.is_empty() {
             return None;
         }
+
+        tracing::debug!(
+            tag = self.tag,
+            parts = payload.removed.len(),
+            "took parts that can't be decoded out of a message"
+        );
         lock(&self.removed.0).entry(self.tag).or_default().extend(payload.removed);
         Some(payload.copy)
     }

@@ -67,6 +67,12 @@ impl Producer for Source {
 
     async fn produce(&mut self, _: usize, output: &mut Output<Record>) -> Result<(), BoxError> {
         let Err(error) = Box::pin(self.emit(output)).await else { return Ok(()) };
+        tracing::debug!(
+            broker = %self.broker,
+            queue = self.queue,
+            %error,
+            "source has failed, reporting it after a pause"
+        );
         tiebeam_world::sleep(RETRY_PAUSE).await;
         Err(error.into())
     }
@@ -109,7 +115,11 @@ async fn subscribe(broker: &Broker, queue: &str, prefetch: NonZeroU16) -> Result
     tiebeam_world::spawn("rabbitmq.source.acks", async move {
         let mut settle = pin!(settle_all(&task_connection, &channel, messages));
         tokio::select! {
-            _ = &mut settle => {}
+            settled = &mut settle => {
+                if let Err(error) = settled {
+                    tracing::debug!(%error, "messages can't be acknowledged, so they return to the queue");
+                }
+            }
             Err(_) = is_drained => drop(tiebeam_world::timeout(SETTLE_TIMEOUT, settle).await),
         }
         // The broker puts the remaining messages back.

@@ -86,7 +86,15 @@ impl Window {
             tails.retain(|tail| tail.left > 0 && !tail.unread.is_empty() && tail.oldest_ms >= since_ms);
         }
 
-        let recovered = newest.into_iter().filter_map(|Reverse((_, identity))| identity).collect();
+        let recovered: HashSet<_> = newest.into_iter().filter_map(|Reverse((_, identity))| identity).collect();
+        tracing::debug!(
+            bridge = context.name,
+            topic = topic.name,
+            messages = recovered.len(),
+            bytes,
+            is_complete = tails.is_empty(),
+            "recovered the window of duplicates"
+        );
         Ok(Self { size, recovered, ..Self::default() })
     }
 

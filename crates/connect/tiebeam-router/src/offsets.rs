@@ -64,7 +64,9 @@ pub(crate) async fn remove(topics: &Topics, topic: &str, group: &str) -> Result<
     let deadline = tiebeam_world::now() + LEAVE_TIMEOUT;
     loop {
         match topics.delete_group(topic, group).await {
-            Err(GroupError::Active { .. }) if tiebeam_world::now() < deadline => {}
+            Err(GroupError::Active { .. }) if tiebeam_world::now() < deadline => {
+                tracing::debug!(topic, group, "group still has members, waiting to delete it");
+            }
             Err(error) if is_missing(&error) => return Ok(()),
             result => return result,
         }

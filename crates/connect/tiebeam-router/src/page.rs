@@ -97,7 +97,9 @@ fn row(route: &RouteView) -> Markup {
             td { (state(tone(route), route.state.as_str())) }
             td.n { (route.lag.map_or_else(unknown, count)) (lost(&route.lost)) }
             td.n { (dead_letters(route.dead_letters, &route.dead_letter_topic)) }
-            td { @if let Some(last) = &route.last_error { (last.error) div.soft { (last.node) ", " (time(last.at_ms)) } } }
+            td {
+                @if let Some(last) = &route.last_error { (last.error) div.soft { (last.node) ", " (time(last.at_ms)) } }
+            }
         }
     }
 }

@@ -197,6 +197,7 @@ impl Routes {
 
             let former_spec = former.as_ref().map(|former| &former.spec);
             let warning = self.prepare(former_spec, &route).await?;
+            tracing::debug!(route = spec.name, version, paused = spec.paused, "storing a new version of the route");
             if store.commit(Write::put(&entry, route.encode()).by(author)).await?.is_some() {
                 return Ok(Committed { former, route, warning });
             }
@@ -304,6 +305,7 @@ impl Routes {
                 return Ok(());
             }
             if tiebeam_world::now() >= deadline {
+                tracing::debug!(route = name, ?late, "cores haven't confirmed the change in time");
                 return Err(LateCores { names: late });
             }
             tiebeam_world::sleep(LEAVE_POLL_INTERVAL).await;

@@ -20,6 +20,7 @@ use tiebeam_topics::group::{
     OutageError, PermanentError,
 };
 use tiebeam_world::error_chain;
+use tracing::Instrument as _;
 
 use crate::activity::{Activities, Activity};
 use crate::offsets;
@@ -104,14 +105,27 @@ impl Runner {
                 };
                 current.insert(started.stored.spec.name.clone(), started);
             }
+            for name in former.keys() {
+                tracing::debug!(route = name, "route was deleted, stopping it");
+            }
         }
     }
 
     fn start(&self, stored: StoredRoute, former: Option<Ended>) -> Started {
+        let StoredRoute { version, spec, .. } = &stored;
+        tracing::debug!(
+            route = spec.name,
+            version,
+            paused = spec.paused,
+            waits_for_former = former.is_some(),
+            "starting a version of the route"
+        );
+        let span = tracing::debug_span!("route", route = spec.name);
+
         let (stop, stopped) = oneshot::channel();
         let route =
             Arc::new(RunningRoute { runner: self.clone(), stored: stored.clone(), throttle: Throttle::default() });
-        let ended = OptionFuture::from(former).then(move |_| route.run(stopped)).boxed().shared();
+        let ended = OptionFuture::from(former).then(move |_| route.run(stopped)).instrument(span).boxed().shared();
         Started { stored, ended, _stop: stop }
     }
 }
@@ -146,6 +160,7 @@ fn read_after_change(context: Context, wait: Wait) -> BoxFuture<'static, (Listin
             let next = if listing.readable.is_empty() && listing.unreadable.is_empty() {
                 Wait::FirstRoute
             } else if drill::is_active(&kv).await? {
+                tracing::debug!("a drill is active, so all routes count as paused");
                 for route in listing.readable.values_mut() {
                     route.spec.paused = true;
                 }
@@ -192,8 +207,11 @@ impl RunningRoute {
                 _ = stopped.clone() => return,
                 consumption = route.join(rule, topic) => consumption,
             };
+            tracing::debug!(route = spec.name, version, topic, "route has joined its group");
+
             let _ = stopped.clone().await;
             consumption.stop().await;
+            tracing::debug!(route = spec.name, version, topic, "route has left its group");
         }))
         .await;
     }
@@ -213,7 +231,8 @@ impl RunningRoute {
         let route = Arc::clone(self);
         let rule = Arc::clone(rule);
         let handler: Handler = Arc::new(move |origin, first, followers| {
-            Arc::clone(&route).handle(Arc::clone(&rule), origin.to_owned(), first, followers).boxed()
+            let span = tracing::debug_span!("route", route = route.stored.spec.name);
+            Arc::clone(&route).handle(Arc::clone(&rule), origin.to_owned(), first, followers).instrument(span).boxed()
         });
         let batching = if matches!(spec.to, RouteTarget::Topic(_)) { Batching::Ordered } else { Batching::Single };
         let letters = offsets::dead_letters(&self.runner.targets.topics, spec, topic);
@@ -228,7 +247,10 @@ impl RunningRoute {
                 // The cluster creates the topics of events by itself.
                 Err(ConsumeError::Topic(TopicError::NotFound(_))) if matches!(spec.from, RouteSource::Events(_)) => {}
                 Err(error) if attempt == 0 => self.fail_to_start(&error_chain(&error)),
-                Err(error) => self.set_error(&error_chain(&error)),
+                Err(error) => {
+                    tracing::debug!(route = spec.name, topic, attempt, %error, "group can't be joined, retrying");
+                    self.set_error(&error_chain(&error));
+                }
             }
             tiebeam_world::sleep(RETRY.delay(attempt, tiebeam_world::random())).await;
             attempt = attempt.saturating_add(1);
@@ -271,6 +293,14 @@ impl RunningRoute {
         };
 
         delivered.unwrap_or_else(timed_out).inspect_err(|error| {
+            tracing::debug!(
+                route = spec.name,
+                topic,
+                partition,
+                %offset,
+                reason = error.summary(),
+                "attempt has failed"
+            );
             self.update(|activity| activity.failed += 1);
             if let SendError::Throttled { pause, .. } = error {
                 let at_ms = self.now_ms() + PAUSE_MAX.min(*pause).as_millis() as i64;

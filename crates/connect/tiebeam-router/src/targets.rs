@@ -1,4 +1,5 @@
-//! Sends messages to topics, workflows, actors, services, models and webhooks, and decides which failures are worth another attempt.
+//! Sends messages to topics, workflows, actors, services, models and webhooks, and decides which failures are
+//! worth another attempt.
 
 use std::error::Error;
 use std::time::Duration;
@@ -50,6 +51,17 @@ pub(crate) enum SendError {
     /// The record itself is the cause, so it becomes a dead letter at once.
     #[error("{0}")]
     Permanent(String),
+}
+
+impl SendError {
+    /// Describes the error for the log. It leaves out the reasons that may quote the record.
+    pub(crate) fn summary(&self) -> &str {
+        match self {
+            Self::Outage(reason) | Self::Throttled { reason, .. } => reason,
+            Self::Retryable(_) => "the target or the record may be the cause",
+            Self::Permanent(_) => "the record is the cause",
+        }
+    }
 }
 
 impl Targets {

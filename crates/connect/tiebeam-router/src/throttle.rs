@@ -47,8 +47,10 @@ impl Throttle {
             let mut ends_at = lock(&self.ends_at);
             *ends_at = (now() + pause.clamp(PAUSE_MIN, PAUSE_MAX)).max(*ends_at);
             if *ends_at >= deadline || requests == REQUESTS_MAX {
+                tracing::debug!(requests, "target still asks for a pause, so the attempt fails");
                 return result;
             }
+            tracing::debug!(?pause, requests, "target asks for a pause, so all partitions of the route wait");
         }
     }
 }

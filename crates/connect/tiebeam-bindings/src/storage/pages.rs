@@ -85,6 +85,7 @@ impl OpenObjects {
         let next = object.cursor.to_value();
         let mut open = lock(&self.0);
         if open.len() == OPEN_OBJECTS {
+            tracing::debug!(limit = OPEN_OBJECTS, "too many objects are open, closing the least recently used one");
             open.pop_front();
         }
         open.push_back(object);
@@ -94,7 +95,16 @@ impl OpenObjects {
     fn resume(&self, cursor: Cursor) -> OpenObject {
         let mut open = lock(&self.0);
         let position = open.iter().position(|object| object.cursor == cursor);
-        position.and_then(|position| open.remove(position)).unwrap_or_else(|| OpenObject::at_cursor(cursor))
+        if let Some(object) = position.and_then(|position| open.remove(position)) {
+            return object;
+        }
+
+        tracing::debug!(
+            offset = cursor.offset,
+            gzip = cursor.is_gzip,
+            "object isn't open here, opening it at its cursor"
+        );
+        OpenObject::at_cursor(cursor)
     }
 }
 

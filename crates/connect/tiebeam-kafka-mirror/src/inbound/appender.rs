@@ -100,6 +100,13 @@ impl Appender {
         if checkpoint.copies_end.advance(count) == marks.end {
             checkpoint.copies_end = marks.end;
         }
+        tracing::debug!(
+            topic = self.topic,
+            partition = self.number,
+            count,
+            next = ?checkpoint.next,
+            "moved the checkpoint past the copies that were appended after it"
+        );
         Ok(Checkpoint { appended, end: marks.end, ..checkpoint })
     }
 

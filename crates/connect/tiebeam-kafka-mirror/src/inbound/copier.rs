@@ -105,6 +105,11 @@ impl Copier {
             }
 
             drop(reading);
+            tracing::debug!(
+                bridge = context.name,
+                source = %copier.source,
+                "subscription has ended, checking the partition again"
+            );
             tiebeam_world::sleep(RESUBSCRIBE_PAUSE).await;
         }
     }
@@ -129,6 +134,15 @@ impl Copier {
         self.report_lag(None);
 
         let from = self.checkpoint.anchor.map(|anchor| anchor.offset).filter(|offset| *offset >= start).unwrap_or(next);
+        tracing::debug!(
+            bridge = self.run.context.name,
+            source = %self.source,
+            %start,
+            %end,
+            %next,
+            %from,
+            "subscribing to Kafka partition"
+        );
         let chunks = self.run.reader.subscribe(&self.source, from);
         Ok(Reading { since, chunks, latest: None, surveyed: VecDeque::new(), echo: None })
     }
@@ -264,6 +278,7 @@ impl Copier {
     async fn report_loss(&self, what: &str) {
         let offset = self.checkpoint.next.unwrap_or_default();
         let notice = Record { offset, timestamp_ms: -1, ..Record::default() };
+        tracing::debug!(bridge = self.run.context.name, source = %self.source, reason = what, "records may be lost");
         let reason = format!("records of the Kafka partition {} may be lost: {what}", self.source);
         self.run.context.dead_letter(&self.appender.topic, self.source.number, notice, &reason).await;
     }

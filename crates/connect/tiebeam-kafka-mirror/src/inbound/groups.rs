@@ -93,7 +93,15 @@ impl GroupOffsets {
                         offsets.entry(source).or_default().push(GroupOffset { group, offset, asked_at });
                     }
                 }
-                Err(error) => result = Err(error),
+                Err(error) => {
+                    tracing::debug!(
+                        bridge = run.context.name,
+                        group = &*group,
+                        %error,
+                        "skipping the group in this round"
+                    );
+                    result = Err(error);
+                }
             }
             if consumers.len() < CONSUMERS_MAX && result.is_ok() {
                 consumers.insert(group, consumer);

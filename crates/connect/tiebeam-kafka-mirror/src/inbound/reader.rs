@@ -117,6 +117,7 @@ impl Polling {
         let (messages, error) = polled.map_err(|error| self.client.failure("partitions can't be assigned", &error))?;
 
         if self.client.reports.take_new_topic_id() {
+            tracing::debug!("a Kafka topic was created again, ending all subscriptions");
             return self.end_subscriptions().await;
         }
         self.dispatch(messages).await;
@@ -132,7 +133,10 @@ impl Polling {
                 | RDKafkaErrorCode::UnknownPartition
                 | RDKafkaErrorCode::UnknownTopic
                 | RDKafkaErrorCode::UnknownTopicOrPartition,
-            ) => self.end_subscriptions().await,
+            ) => {
+                tracing::debug!(%error, "a position is no longer valid, ending all subscriptions");
+                self.end_subscriptions().await
+            }
             // After a batch that it can't decode, librdkafka would go on with the next one.
             error => Err(self.client.failure("records can't be read", &error)),
         }

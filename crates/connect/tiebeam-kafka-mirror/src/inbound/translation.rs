@@ -80,7 +80,12 @@ impl Translator {
             let from = from.map_err(|reason| target.failure("doesn't answer", reason))?;
             let last = checkpoint.groups.get(&*remote.group).filter(|last| from == last.from || from == Some(last.to));
             if from.is_some() && last.is_none() {
-                // It has committed here by itself.
+                tracing::debug!(
+                    group = &*remote.group,
+                    topic = target.topic,
+                    partition = target.number,
+                    "group has committed here by itself, so it isn't moved"
+                );
                 checkpoint.groups.remove(&*remote.group);
                 self.done.insert(Arc::clone(&remote.group), state(remote));
                 continue;
@@ -102,7 +107,15 @@ impl Translator {
                         moved.from = Some(to);
                     }
                 }
-                Ok(false) => _ = checkpoint.groups.remove(&*remote.group),
+                Ok(false) => {
+                    tracing::debug!(
+                        group = &*remote.group,
+                        topic = target.topic,
+                        partition = target.number,
+                        "group has committed here meanwhile, so it isn't moved"
+                    );
+                    checkpoint.groups.remove(&*remote.group);
+                }
                 Err(CommitError::Refused(reason)) => {
                     tracing::warn!(group = &*remote.group, topic = target.topic, reason, "offset isn't translated");
                 }

@@ -42,6 +42,7 @@ async fn send_requested(letters: &DeadLetters, source: &mpsc::UnboundedSender<Re
             outcomes.push(outcome);
         }
         if try_join_all(outcomes).await.is_err() {
+            tracing::debug!("a redriven record was dropped, so its page is sent again");
             break;
         }
         letters.finish(&page).await?;
