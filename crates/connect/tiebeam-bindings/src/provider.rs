@@ -69,8 +69,12 @@ impl Provider for SectionProvider {
         let entries = self.section.with_entry(name, spec).unwrap_or_default();
         let secrets = entries.connections.values().flat_map(Connection::secret_paths);
         let mut references: Vec<_> = secrets.map(|path| Reference::secret("secrets", path)).collect();
-        references.extend(Reference::at(spec, "connection", Relation::Uses, "connections"));
-        references.extend(entries.bindings.values().map(|binding| target(&binding.to)));
+        for binding in entries.bindings.values() {
+            if let Some(connection) = &binding.connection {
+                references.push(Reference::new("connection", Relation::Uses, "connections", connection));
+            }
+            references.push(target(&binding.to));
+        }
         references
     }
 

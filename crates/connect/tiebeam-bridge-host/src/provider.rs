@@ -32,12 +32,17 @@ impl Provider for BridgeProvider {
 
     fn references(&self, name: &str, spec: &Value, _: &Resources) -> Vec<Reference> {
         let mut references = secrets_in(spec);
-        for (end, relation) in [("from", Relation::Reads), ("to", Relation::Feeds)] {
-            references.extend(Reference::at(spec, &format!("{end}.topic"), relation, "topics"));
-            let connector = spec[end].as_object().and_then(|keys| keys.keys().next());
-            if let Some(connector) = connector.filter(|key| !matches!(key.as_str(), "topic" | "topics")) {
-                references
-                    .push(Reference::new(end, relation, "external", &format!("{connector} of {name}")).optional());
+
+        // A plan has null in place of an invalid spec.
+        let bridge = named(name, spec).ok().and_then(|spec| serde_json::from_value::<BridgeSpec>(spec).ok());
+        let Some(bridge) = bridge else { return references };
+
+        for (key, end, relation) in [("from", &bridge.from, Relation::Reads), ("to", &bridge.to, Relation::Feeds)] {
+            if let Some(topic) = stored::topic(end) {
+                references.push(Reference::new(&format!("{key}.topic"), relation, "topics", topic));
+            } else if !end.is_local() {
+                let system = format!("{} of {name}", end.kind());
+                references.push(Reference::new(key, relation, "external", &system).optional());
             }
         }
         references

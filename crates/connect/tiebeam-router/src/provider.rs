@@ -3,9 +3,9 @@
 use serde_json::Value;
 use tiebeam_admin::{Call, Problem};
 use tiebeam_api::declared::{AppliedResource, Relation};
-use tiebeam_api::route::{RouteSpec, RouteTarget};
+use tiebeam_api::route::{RouteSource, RouteSpec, RouteTarget};
 use tiebeam_declared::provider::{
-    Draft, KindInfo, Outcome, Provider, Reference, Resources, Specs, applied_with, named, parse, unnamed,
+    Draft, KindInfo, Outcome, Provider, Reference, Resources, Specs, applied_with, named, unnamed,
 };
 use tiebeam_topics::group::dead_letter_topic;
 use tiebeam_topics::internal::InternalTopic;
@@ -34,34 +34,31 @@ impl Provider for RouteProvider {
             let mut spec = validate(draft.name, draft.spec)?;
             // A file without this key doesn't end an operator's pause.
             if draft.spec.get("paused").is_none() {
-                spec.paused = draft.current.is_some_and(|current| current["paused"] == true);
+                let current = draft.current.and_then(|current| read(draft.name, current));
+                spec.paused = current.is_some_and(|current| current.paused);
             }
             Ok(to_spec(&spec))
         })
     }
 
-    fn references(&self, _: &str, spec: &Value, all: &Resources) -> Vec<Reference> {
-        let mut references = Reference::secrets(spec);
-        if let Some(topic) = spec["from"]["topic"].as_str().filter(|topic| InternalTopic::of(topic).is_none()) {
-            let source = Reference::new("from.topic", Relation::Reads, "topics", topic);
-            let mut queues = all.of("queues").keys().filter_map(|name| name.split_once('/'));
-            let is_created_by_queue = queues.any(|(jobs, queue)| dead_letter_topic(jobs, queue) == topic);
-            references.push(if is_created_by_queue { source.optional() } else { source });
+    fn references(&self, name: &str, spec: &Value, all: &Resources) -> Vec<Reference> {
+        let Some(route) = read(name, spec) else { return Vec::new() };
+
+        let secrets = route.secrets.iter().map(|(header, path)| Reference::secret(&format!("secrets.{header}"), path));
+        let mut references: Vec<_> = secrets.collect();
+        if let RouteSource::Topic(topic) = &route.from {
+            references.extend(source_topic(topic, all));
         }
-        for (key, kind) in [
-            ("to.topic", "topics"),
-            ("to.workflow", "definitions"),
-            ("to.model.name", "models"),
-            ("to.model.topic", "topics"),
-        ] {
-            references.extend(Reference::at(spec, key, Relation::Feeds, kind));
+        references.extend(required_targets(&route.to));
+        if let RouteSource::Events(kinds) = &route.from {
+            for kind in kinds {
+                references.push(Reference::new("from.events", Relation::Reads, "events", kind).optional());
+            }
         }
-        for events in spec["from"]["events"].as_array().into_iter().flatten().filter_map(Value::as_str) {
-            references.push(Reference::new("from.events", Relation::Reads, "events", events).optional());
-        }
-        references.extend(parse(&spec["to"]).ok().and_then(optional_target));
+        references.extend(optional_target(&route.to));
+
         // A route can be paused while its source or its target is missing.
-        if spec["paused"] == true { references.into_iter().map(Reference::optional).collect() } else { references }
+        if route.paused { references.into_iter().map(Reference::optional).collect() } else { references }
     }
 
     fn check<'a>(&'a self, draft: Draft<'a>) -> Outcome<'a, ()> {
@@ -104,7 +101,7 @@ impl Provider for RouteProvider {
     fn destroys_data<'a>(&'a self, name: &'a str, after: Option<&'a Value>) -> Outcome<'a, bool> {
         Box::pin(async move {
             let route = stored::get(&self.0.context, name).await?;
-            if after.is_some_and(|after| after["from"] == unnamed(&route.spec)["from"]) {
+            if after.and_then(|after| read(name, after)).is_some_and(|after| after.from == route.spec.from) {
                 return Ok(false);
             }
             // The position in the source is lost, so the records that wait would never be delivered.
@@ -139,6 +136,11 @@ fn validate(name: &str, spec: &Value) -> Result<RouteSpec, Problem> {
     RouteSpec::from_json(&named(name, spec)?).map_err(Problem::invalid)
 }
 
+/// Reads a normalized or stored spec without checking it again. A plan has null in place of an invalid one.
+fn read(name: &str, spec: &Value) -> Option<RouteSpec> {
+    serde_json::from_value(named(name, spec).ok()?).ok()
+}
+
 /// Leaves out `paused = false`, with which an exported file would end each later pause.
 fn to_spec(route: &RouteSpec) -> Value {
     let mut spec = unnamed(route);
@@ -150,10 +152,35 @@ fn to_spec(route: &RouteSpec) -> Value {
     spec
 }
 
+/// Returns the reference to the topic that a route reads, unless the cluster itself creates that.
+fn source_topic(topic: &str, all: &Resources) -> Option<Reference> {
+    if InternalTopic::of(topic).is_some() {
+        return None;
+    }
+
+    let source = Reference::new("from.topic", Relation::Reads, "topics", topic);
+    let mut queues = all.of("queues").keys().filter_map(|name| name.split_once('/'));
+    let is_created_by_queue = queues.any(|(jobs, queue)| dead_letter_topic(jobs, queue) == topic);
+    Some(if is_created_by_queue { source.optional() } else { source })
+}
+
+/// Returns the references to the declared resources without which a route can't send.
+fn required_targets(target: &RouteTarget) -> Vec<Reference> {
+    let feeds = |key: &str, kind: &str, name: &str| Reference::new(key, Relation::Feeds, kind, name);
+    match target {
+        RouteTarget::Topic(topic) => vec![feeds("to.topic", "topics", topic)],
+        RouteTarget::Workflow(name) => vec![feeds("to.workflow", "definitions", name)],
+        RouteTarget::Model { name, topic } => {
+            vec![feeds("to.model.name", "models", name), feeds("to.model.topic", "topics", topic)]
+        }
+        _ => Vec::new(),
+    }
+}
+
 /// Returns the reference to a target that needn't be a declared resource.
-fn optional_target(target: RouteTarget) -> Option<Reference> {
+fn optional_target(target: &RouteTarget) -> Option<Reference> {
     let first_part = |path: &str| path.split('/').next().unwrap_or_default().to_owned();
-    let (kind, name) = match &target {
+    let (kind, name) = match target {
         RouteTarget::Service(path) => ("deployments", first_part(path)),
         RouteTarget::Actor(path) => ("actors", first_part(path)),
         RouteTarget::WorkflowCode(name) => ("workflow-code", name.clone()),
