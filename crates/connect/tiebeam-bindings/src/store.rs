@@ -173,7 +173,7 @@ mod tests {
         assert_eq!(inspect(ENTRIES, golden.as_bytes()), Content::Readable(None));
         let bindings: Bindings = serde_json::from_str(golden).unwrap();
         assert_eq!(serde_json::to_string(&bindings).unwrap(), golden);
-        assert_eq!(crate::check::check(&bindings), Ok(()));
+        assert_eq!(crate::check::check(&bindings).map_err(|error| error.to_string()), Ok(()));
         assert!(tiebeam_api::RESERVED_PREFIXES.contains(&BINDINGS_PREFIX));
         assert_eq!(BINDINGS.key(ENTRIES), "tiebeam/bindings/entries");
         let approved = "tiebeam/bindings/approved/a/ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad";
