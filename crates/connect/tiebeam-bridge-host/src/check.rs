@@ -63,6 +63,7 @@ fn state_problem(bridge: &BridgeView) -> Option<ClusterProblem> {
     let status = format!("tiebeam bridge status {name}");
     // Another broker need not tell its lag.
     let reads_local_topic = bridge.from.starts_with("topic ") && !bridge.from.contains(" at ");
+
     Some(match (bridge.state, bridge.lag) {
         (BridgeState::Failing, _) => FAILING.of(name, format!("bridge {name} is failing"), status).because(error),
         (BridgeState::Retrying, _) => RETRYING.of(name, format!("bridge {name} is retrying"), status).because(error),

@@ -39,19 +39,21 @@ impl Redrive<'_> {
         while let Some(page) = self.next_page(&letters).await {
             let mut left: Vec<&Letter> = page.letters.iter().filter(|letter| !is_notice(letter)).collect();
             while let Some(&first) = left.first() {
-                let of_topic: Vec<_> = left.extract_if(.., |letter| letter.topic == first.topic).collect();
+                let same_topic: Vec<_> = left.extract_if(.., |letter| letter.topic == first.topic).collect();
                 let topic = self.topic.unwrap_or(&first.topic);
+
                 tracing::debug!(
                     bridge = self.context.name,
                     topic,
-                    count = of_topic.len(),
+                    count = same_topic.len(),
                     "sending dead letters again"
                 );
                 match self.direction {
-                    Direction::Inbound => self.publish(topic, &of_topic).await,
-                    Direction::Outbound => self.export(topic, &of_topic).await?,
+                    Direction::Inbound => self.publish(topic, &same_topic).await,
+                    Direction::Outbound => self.export(topic, &same_topic).await?,
                 }
             }
+
             letters.finish(&page).await.map_err(|error| BridgeError::new("position can't be stored", &error))?;
         }
         Ok(())
