@@ -1,7 +1,7 @@
 //! Keeps recent samples of metrics in memory, compactly.
 //!
-//! The telemetry has a [`SampleStore`] for the metrics of its node, and the dashboard has one for the figures of the whole
-//! cluster that its charts show.
+//! The telemetry has a [`SampleStore`] for the metrics of its node, and the dashboard has one for the figures of the
+//! whole cluster that its charts show.
 
 mod column;
 mod stored;
