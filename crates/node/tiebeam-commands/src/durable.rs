@@ -125,6 +125,7 @@ fn execute(node: &Node, command: DurableCommand, output: Output) -> Result<()> {
             node.send(DeleteDurableActor::new(&kind, &key))?;
             report(output, &serde_json::json!({ "deleted": key }), &format!("{kind} {key:?} is deleted"))
         }
+
         DurableCommand::Retry(DeadLetter { kind, id }) => {
             node.send(RetryDurableDeadLetter::new(kind, id))?;
             report(output, &serde_json::json!({ "retried": id }), &format!("dead letter {id} is sent again"))

@@ -140,6 +140,7 @@ fn execute(node: &Node, command: ModelCommand, output: Output) -> Result<()> {
             warn_of_dependents(node, "models", &name);
             report_state(output, &name, "removed")
         }
+
         ModelCommand::Call { name, request, job: true, .. } => {
             let job = node.send(SubmitModelJob::new(name, read(request)?))?;
             report(output, &json!(job), &job.id)

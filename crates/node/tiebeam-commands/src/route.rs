@@ -106,6 +106,7 @@ fn execute(node: &Node, command: RouteCommand, output: Output) -> Result<()> {
             warn_of_unanswered(&route.unanswered);
             report(output, &route, &loss::below(describe(&route), &route.lost))
         }
+
         RouteCommand::Pause { name } => {
             let applied = node.send(PauseRoute::new(&name))?;
             report(output, &applied, &format!("{name} is paused"))

@@ -105,6 +105,7 @@ fn execute(node: &Node, command: ScheduleCommand, output: Output) -> Result<()> 
             let schedule = node.send(GetSchedule::new(name))?;
             report(output, &schedule, &describe(&schedule))
         }
+
         ScheduleCommand::Pause { name, note } => {
             let schedule = node.send(PauseSchedule::new(name).note(note))?;
             report(output, &schedule, &summary(&schedule))

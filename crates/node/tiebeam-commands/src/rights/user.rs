@@ -76,6 +76,7 @@ impl UserCommand {
                 let password = NewPassword { password: password_file.as_deref().map(read_password).transpose()? };
                 print(output, &[node.send(SetUser::new(name, password).role(role))?])
             }
+
             Self::Token { name, keep_last } => {
                 let token = node.send(IssueToken::new(&name).keep_last(keep_last))?.token;
                 report(output, &json!({ "user": name, "token": token }), &token)

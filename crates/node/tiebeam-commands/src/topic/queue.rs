@@ -202,7 +202,7 @@ fn describe(output: Output, queue: &QueueView) -> Result<()> {
          acknowledged: {acknowledged}, dead letters: {dead_letters}, offsets without a job: {skipped}",
         *lease_ms as f64 / 1_000.0
     );
-    print(output, queue, &loss::below(summary, &queue.lost))?;
+    report(output, queue, &printable(&loss::below(summary, &queue.lost)))?;
     if output == Output::Json {
         return Ok(());
     }
