@@ -3,13 +3,13 @@
 use tiebeam_admin::{AccessRole, Call, Operations, Problem};
 use tiebeam_api::binding::{BindingTarget, Bindings, Connection, ConnectionAuth, origin};
 use tiebeam_api::operations::{ApplyBindings, DeleteBinding, GetBindings};
-use tiebeam_declared::{Attempts, Kind, Providers, StoreError, Write};
+use tiebeam_declared::{Entry, Kind, Providers, StoreError};
 use tiebeam_subsystem::{Subsystem, Tree};
 
 use crate::check::{check, check_version};
 use crate::host::BindingHost;
 use crate::record::Record;
-use crate::store::{BINDINGS, ENTRIES, commit, decode, replace};
+use crate::store::{BINDINGS, ENTRIES, change, check_no_unreadable_user, decode};
 
 impl Subsystem for BindingHost {
     /// Tasks run within their instances, so the subsystem has no children.
@@ -71,41 +71,31 @@ pub(crate) async fn apply(host: BindingHost, call: Call, request: ApplyBindings)
         host.credentials.secret(path).await?;
     }
 
-    let mut attempts = Attempts::new(&BINDINGS, ENTRIES);
-    loop {
-        let entry = store.read(ENTRIES).await?;
-        let mut record = if request.replace == Some(true) { Record::default() } else { decode(&entry)? };
+    let merge = |entry: &Entry| {
+        let mut record = if request.replace == Some(true) { Record::default() } else { decode(entry)? };
         if let Some(name) = record.obstacle(&request.entries) {
-            return Err(StoreError::unreadable(&BINDINGS, name).into());
+            return Err(Problem::from(StoreError::unreadable(&BINDINGS, name)));
         }
 
         record.readable.merge(request.entries.clone());
         check(&record.usable()).map_err(Problem::invalid)?;
-
-        if replace(&store, &entry, &record, call.caller().name()).await? {
-            return Ok(record.readable);
-        }
-        attempts.back_off().await?;
-    }
+        Ok(Some(record))
+    };
+    change(&store, call.caller().name(), merge).await
 }
 
 async fn delete(host: BindingHost, call: Call, request: DeleteBinding) -> Result<(), Problem> {
     let store = host.context.store(&BINDINGS);
-    let mut attempts = Attempts::new(&BINDINGS, ENTRIES);
-    loop {
-        let entry = store.read(ENTRIES).await?;
-        let is_stored = if entry.is_unreadable() && request.name == ENTRIES {
-            commit(&store, Write::delete(&entry)).await?
-        } else {
-            let mut record = decode(&entry)?;
-            remove(&mut record, &request.name)?;
-            replace(&store, &entry, &record, call.caller().name()).await?
-        };
-        if is_stored {
-            return Ok(());
+    let without_name = |entry: &Entry| {
+        if entry.is_unreadable() && request.name == ENTRIES {
+            return Ok(None);
         }
-        attempts.back_off().await?;
-    }
+        let mut record = decode(entry)?;
+        remove(&mut record, &request.name)?;
+        Ok(Some(record))
+    };
+    change(&store, call.caller().name(), without_name).await?;
+    Ok(())
 }
 
 fn remove(record: &mut Record, name: &str) -> Result<(), Problem> {
@@ -114,9 +104,7 @@ fn remove(record: &mut Record, name: &str) -> Result<(), Problem> {
         return check(&record.usable()).map_err(Problem::conflict);
     }
 
-    if let Some(user) = record.unreadable_user(name) {
-        return Err(StoreError::unreadable(&BINDINGS, user).into());
-    }
+    check_no_unreadable_user(record, name)?;
 
     let all = &mut record.readable;
     let removed = [

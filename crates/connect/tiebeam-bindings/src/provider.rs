@@ -7,13 +7,13 @@ use tiebeam_admin::{Call, Problem};
 use tiebeam_api::binding::{Binding, BindingTarget, Bindings, Connection};
 use tiebeam_api::declared::{AppliedResource, Relation};
 use tiebeam_api::operations::ApplyBindings;
+use tiebeam_declared::Entry;
 use tiebeam_declared::provider::{Draft, KindInfo, Outcome, Provider, Providers, Reference, Resources, Specs, parse};
-use tiebeam_declared::{Attempts, StoreError};
 
 use crate::check::{check, check_version};
 use crate::host::BindingHost;
 use crate::operations;
-use crate::store::{BINDINGS, ENTRIES, decode, replace};
+use crate::store::{BINDINGS, ENTRIES, change, check_no_unreadable_user, decode};
 
 /// Presents one section of the record as a kind.
 struct SectionProvider {
@@ -89,22 +89,15 @@ impl Provider for SectionProvider {
     fn delete<'a>(&'a self, call: &'a Call, name: &'a str) -> Outcome<'a, ()> {
         Box::pin(async move {
             let store = self.host.context.store(&BINDINGS);
-            let mut attempts = Attempts::new(&BINDINGS, ENTRIES);
-            loop {
-                let entry = store.read(ENTRIES).await?;
-                let mut record = decode(&entry)?;
-                if let Some(user) = record.unreadable_user(name) {
-                    return Err(StoreError::unreadable(&BINDINGS, user).into());
-                }
-
+            let without_name = |entry: &Entry| {
+                let mut record = decode(entry)?;
+                check_no_unreadable_user(&record, name)?;
                 self.section.remove(&mut record.readable, name);
                 check(&record.usable()).map_err(Problem::conflict)?;
-
-                if replace(&store, &entry, &record, call.caller().name()).await? {
-                    return Ok(());
-                }
-                attempts.back_off().await?;
-            }
+                Ok(Some(record))
+            };
+            change(&store, call.caller().name(), without_name).await?;
+            Ok(())
         })
     }
 }

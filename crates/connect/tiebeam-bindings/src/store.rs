@@ -8,7 +8,7 @@ use sha2::{Digest as _, Sha256};
 use tiebeam_admin::Problem;
 use tiebeam_api::binding::{BINDINGS_PREFIX, Bindings};
 use tiebeam_api::declared::ResourceId;
-use tiebeam_declared::{Content, Entry, Kind, Store, StoreError, Write};
+use tiebeam_declared::{Attempts, Content, Entry, Kind, Store, StoreError, Write};
 use tiebeam_kv::{Kv, Op, Revision, Txn, VALUE_BYTES_MAX};
 use tiebeam_wire::ClusterVersion;
 use tiebeam_workflow::binding::BindingSource;
@@ -114,8 +114,38 @@ pub(crate) fn decode(entry: &Entry) -> Result<Record, StoreError> {
     Record::decode(entry.value()).ok_or_else(|| StoreError::unreadable(&BINDINGS, ENTRIES))
 }
 
+/// Stores the record that `edit` makes of the stored entry, or deletes the entry if it makes none. After a conflict,
+/// `edit` runs again. Returns the readable entries after the change.
+pub(crate) async fn change(
+    store: &Store,
+    by: &str,
+    edit: impl Fn(&Entry) -> Result<Option<Record>, Problem> + Send,
+) -> Result<Bindings, Problem> {
+    let mut attempts = Attempts::new(&BINDINGS, ENTRIES);
+    loop {
+        let entry = store.read(ENTRIES).await?;
+        let edited = edit(&entry)?;
+        let is_stored = match &edited {
+            Some(record) => replace(store, &entry, record, by).await?,
+            None => commit(store, Write::delete(&entry)).await?,
+        };
+        if is_stored {
+            return Ok(edited.unwrap_or_default().readable);
+        }
+        attempts.back_off().await?;
+    }
+}
+
+/// Refuses to delete a connection that an unreadable binding uses.
+pub(crate) fn check_no_unreadable_user(record: &Record, connection: &str) -> Result<(), StoreError> {
+    match record.unreadable_user(connection) {
+        Some(user) => Err(StoreError::unreadable(&BINDINGS, user)),
+        None => Ok(()),
+    }
+}
+
 /// Stores `record` in place of `entry`, even of an unreadable one. Returns false after a conflict.
-pub(crate) async fn replace(store: &Store, entry: &Entry, record: &Record, by: &str) -> Result<bool, Problem> {
+async fn replace(store: &Store, entry: &Entry, record: &Record, by: &str) -> Result<bool, Problem> {
     let value = record.encode().map_err(Problem::internal)?;
     let is_unchanged = if entry.exists() { entry.value() == value } else { record.is_empty() };
     if is_unchanged {
@@ -146,7 +176,7 @@ fn removed(old: &Bindings, new: &Bindings) -> Vec<ResourceId> {
 }
 
 /// Commits `write`, and lets tasks notice it. Returns false after a conflict.
-pub(crate) async fn commit(store: &Store, write: Write<'_>) -> Result<bool, Problem> {
+async fn commit(store: &Store, write: Write<'_>) -> Result<bool, Problem> {
     let revision = store.commit(write.with_ops(vec![Op::put(CHANGED_KEY, "")])).await?;
     Ok(revision.is_some())
 }
