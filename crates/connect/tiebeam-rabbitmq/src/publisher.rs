@@ -63,6 +63,7 @@ impl Publisher {
         connection: &Connection,
         mut waiting: VecDeque<Numbered>,
     ) -> Result<Vec<Rejection>, BridgeError> {
+        let broker = &connection.broker;
         let mut rejections = Vec::new();
         let mut count_max = usize::MAX;
         let mut progress_at = tiebeam_world::now();
@@ -70,7 +71,7 @@ impl Publisher {
 
         while !waiting.is_empty() {
             while self.is_still_full(connection).await? {
-                if tiebeam_world::now().since(progress_at) >= connection.broker.timeout {
+                if tiebeam_world::now().since(progress_at) >= broker.timeout {
                     return Err(self.full(connection));
                 }
                 tiebeam_world::sleep(FULL_PAUSE).await;
@@ -87,11 +88,7 @@ impl Publisher {
                     Vec::new()
                 }
                 Outcome::Invalid(_) => {
-                    tracing::debug!(
-                        broker = %connection.broker,
-                        count,
-                        "broker refuses one of the messages, looking for it"
-                    );
+                    tracing::debug!(%broker, count, "broker refuses one of the messages, looking for it");
                     sent
                 }
                 Outcome::Confirmed(confirmations) => {
@@ -100,26 +97,16 @@ impl Publisher {
                         self.set_full(None);
                     }
                     if !refused.is_empty() && !self.note_if_full(connection).await? {
+                        let exchange = self.exchange.as_str();
                         let indexes: Vec<usize> = refused.iter().map(|(index, _)| *index).collect();
-                        let Some(pause) = refusals.count(indexes, connection.broker.timeout) else {
-                            tracing::debug!(
-                                broker = %connection.broker,
-                                exchange = self.exchange.as_str(),
-                                count = refused.len(),
-                                "a queue has refused messages too often, rejecting them"
-                            );
+                        let Some(pause) = refusals.count(indexes, broker.timeout) else {
+                            tracing::debug!(%broker, exchange, "messages were refused too often, rejecting them");
                             waiting.extend(refused);
                             self.reject_refused(&mut waiting, &refusals, &mut rejections);
                             count_max = usize::MAX;
                             continue;
                         };
-                        tracing::debug!(
-                            broker = %connection.broker,
-                            exchange = self.exchange.as_str(),
-                            count = refused.len(),
-                            ?pause,
-                            "a queue has refused messages, retrying"
-                        );
+                        tracing::debug!(%broker, exchange, ?pause, "a queue has refused messages, retrying");
                         tiebeam_world::sleep(pause).await;
                     }
                     refused

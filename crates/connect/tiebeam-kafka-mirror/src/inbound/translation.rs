@@ -101,26 +101,7 @@ impl Translator {
 
         key.write(checkpoint).await?;
         for (remote, from, found @ (Found::Exact(to) | Found::AtLeast(to))) in moves {
-            match topics.commit_offset_if(&target.partition, &remote.group, from, to).await {
-                Ok(true) => {
-                    if let Some(moved) = checkpoint.groups.get_mut(&*remote.group) {
-                        moved.from = Some(to);
-                    }
-                }
-                Ok(false) => {
-                    tracing::debug!(
-                        group = &*remote.group,
-                        topic = target.topic,
-                        partition = target.number,
-                        "group has committed here meanwhile, so it isn't moved"
-                    );
-                    checkpoint.groups.remove(&*remote.group);
-                }
-                Err(CommitError::Refused(reason)) => {
-                    tracing::warn!(group = &*remote.group, topic = target.topic, reason, "offset isn't translated");
-                }
-                Err(error) => return Err(target.failure("takes no offset", error)),
-            }
+            translation.move_group(checkpoint, &remote.group, from, to).await?;
             if matches!(found, Found::Exact(_)) {
                 self.done.insert(Arc::clone(&remote.group), state(remote));
             }
@@ -130,6 +111,31 @@ impl Translator {
 }
 
 impl Translation<'_> {
+    /// Commits `to` for a group that is still at `from`, and notes the result in `checkpoint`.
+    async fn move_group(
+        &self,
+        checkpoint: &mut Checkpoint,
+        group: &str,
+        from: Option<Offset>,
+        to: Offset,
+    ) -> Result<(), BridgeError> {
+        let Appender { topic, number, partition, .. } = self.target;
+        match self.topics.commit_offset_if(partition, group, from, to).await {
+            Ok(true) => {
+                if let Some(moved) = checkpoint.groups.get_mut(group) {
+                    moved.from = Some(to);
+                }
+            }
+            Ok(false) => {
+                tracing::debug!(group, topic, partition = number, "group has committed meanwhile, so it isn't moved");
+                checkpoint.groups.remove(group);
+            }
+            Err(CommitError::Refused(reason)) => tracing::warn!(group, topic, reason, "offset isn't translated"),
+            Err(error) => return Err(self.target.failure("takes no offset", error)),
+        }
+        Ok(())
+    }
+
     /// Finds the first local record from `from` on that a group at the offset `source` hasn't read there.
     async fn find(&self, checkpoint: &Checkpoint, source: Offset, mut from: Offset) -> Result<Found, BridgeError> {
         let echoed_end = self.echoed_end(checkpoint, source).await?;
