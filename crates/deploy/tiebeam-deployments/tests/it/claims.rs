@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 use tiebeam_api::deployment::ServiceSpec;
 use tiebeam_deployments::{ChangeRefused, ClaimRefused, Deployment, Rollout};
 
-use crate::model::{Cluster, spec};
+use crate::model::{ClusterModel, spec};
 
 fn exposed(name: &str, expose: Value) -> ServiceSpec {
     spec(name, json!({ "program": { "command": ["python3", "/opt/a"], "protocol": "http" }, "expose": expose }))
@@ -73,7 +73,7 @@ fn a_service_becomes_public_only_when_its_private_instances_are_replaced() {
 
 #[test]
 fn a_service_stays_private_after_a_failed_update_until_an_administrator_opens_it() {
-    let mut cluster = Cluster::new(1);
+    let mut cluster = ClusterModel::new(1);
     cluster.apply(exposed("web", json!({ "public": true })));
     cluster.finish("web");
     let public = cluster.record("web").target.clone();

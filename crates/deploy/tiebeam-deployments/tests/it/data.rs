@@ -5,21 +5,21 @@ use tiebeam_api::deployment::DeploymentState;
 use tiebeam_deployments::ChangeRefused;
 use tiebeam_wire::NodeId;
 
-use crate::model::{Cluster, Link, spec};
+use crate::model::{ClusterModel, Link, spec};
 use crate::moves::running;
 
 /// Returns a cluster of two nodes whose first one has the data of `web`.
-fn with_data() -> Cluster {
+fn with_data() -> ClusterModel {
     let cluster = running(2, json!({ "data": {} }));
     assert_eq!(cluster.spread("web"), [1, 0]);
     cluster
 }
 
-fn update(cluster: &mut Cluster) {
+fn update(cluster: &mut ClusterModel) {
     cluster.apply(spec("web", json!({ "data": {}, "env": { "RELEASE": "2" } })));
 }
 
-fn scale(cluster: &mut Cluster, count: u32) {
+fn scale(cluster: &mut ClusterModel, count: u32) {
     cluster.edit("web", |web| web.scale(count).unwrap());
     cluster.run(10);
 }
@@ -146,7 +146,7 @@ fn the_location_of_a_stopped_instance_outlasts_a_change_by_an_earlier_release() 
 #[test]
 fn each_node_gets_the_number_of_its_data_back() {
     let mut cluster = running(2, json!({ "count": "each-node", "data": {} }));
-    let number = |cluster: &Cluster| cluster.store.of(NodeId(1)).next().map(|assignment| assignment.instance);
+    let number = |cluster: &ClusterModel| cluster.store.of(NodeId(1)).next().map(|assignment| assignment.instance);
     assert_eq!(number(&cluster), Some(1));
     cluster.agents.iter_mut().for_each(|agent| agent.may_have_drained = true);
     cluster.drained.extend([NodeId(0), NodeId(1)]);
@@ -159,7 +159,7 @@ fn each_node_gets_the_number_of_its_data_back() {
 
 #[test]
 fn a_node_of_an_earlier_release_gets_no_spec_with_an_added_table() {
-    let mut cluster = Cluster::new(1);
+    let mut cluster = ClusterModel::new(1);
     cluster.agents[0].profile.tables.clear();
     cluster.run(2);
     cluster.apply(spec("web", json!({ "data": {} })));

@@ -4,7 +4,7 @@ use serde_json::json;
 use tiebeam_api::deployment::{PullPolicy, ServiceSpec};
 use tiebeam_deployments::{InstanceState, Report, VERSIONS_KEPT};
 
-use crate::model::{Cluster, spec};
+use crate::model::{ClusterModel, spec};
 
 fn web(image: &str) -> ServiceSpec {
     spec("web", json!({ "count": 2, "program": null, "container": { "image": image } }))
@@ -18,8 +18,8 @@ fn resolve(report: &mut Report) {
     }
 }
 
-fn running() -> Cluster {
-    let mut cluster = Cluster::new(2);
+fn running() -> ClusterModel {
+    let mut cluster = ClusterModel::new(2);
     for agent in &mut cluster.agents {
         agent.profile.allowed.images = vec!["*".to_owned()];
         agent.profile.has_docker = true;
@@ -31,7 +31,7 @@ fn running() -> Cluster {
     cluster
 }
 
-fn digests(cluster: &Cluster) -> Vec<Option<&str>> {
+fn digests(cluster: &ClusterModel) -> Vec<Option<&str>> {
     cluster.store.assignments().map(|assignment| assignment.terms.image_digest.as_deref()).collect()
 }
 

@@ -21,7 +21,7 @@ use self::store::Store;
 /// The changes that the keys store in a tick: two full transactions.
 const CHANGES_PER_TICK: usize = 254;
 
-pub(crate) struct Cluster {
+pub(crate) struct ClusterModel {
     pub(crate) now: Instant,
     pub(crate) random: fastrand::Rng,
     pub(crate) agents: Vec<Agent>,
@@ -56,7 +56,7 @@ pub(crate) fn spec(name: &str, extra: Value) -> ServiceSpec {
     ServiceSpec::from_json(&json).expect("a valid spec")
 }
 
-impl Cluster {
+impl ClusterModel {
     /// Makes a cluster whose orchestrator has heard from all nodes.
     pub(crate) fn new(nodes: usize) -> Self {
         Self::of((0..nodes).map(Agent::new).collect(), 0)

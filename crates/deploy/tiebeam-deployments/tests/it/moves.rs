@@ -7,11 +7,11 @@ use tiebeam_api::deployment::DeploymentState;
 use tiebeam_deployments::{Cause, Change, LOST_AFTER, Planner};
 use tiebeam_wire::NodeId;
 
-use crate::model::{Agent, Cluster, Link, spec};
+use crate::model::{Agent, ClusterModel, Link, spec};
 
 /// Returns a cluster in which the deployment `web` runs.
-pub(crate) fn running(nodes: usize, extra: Value) -> Cluster {
-    let mut cluster = Cluster::new(nodes);
+pub(crate) fn running(nodes: usize, extra: Value) -> ClusterModel {
+    let mut cluster = ClusterModel::new(nodes);
     cluster.apply(spec("web", extra));
     cluster.finish("web");
     cluster.tick();
@@ -44,7 +44,7 @@ fn instances_move_back_to_a_returning_node_one_at_a_time() {
 
 #[test]
 fn a_new_node_gets_its_share_of_deployments_with_one_instance_but_no_exclusive_one() {
-    let mut cluster = Cluster::new(1);
+    let mut cluster = ClusterModel::new(1);
     cluster.apply(spec("alone", json!({ "exclusive": true })));
     (0..5).for_each(|index| cluster.apply(spec(&format!("web-{index}"), json!({}))));
     cluster.run(10);
@@ -133,7 +133,7 @@ fn a_new_orchestrator_replaces_a_node_that_never_reports_before_the_usual_timeou
 #[test]
 fn an_instance_that_fails_only_on_one_node_moves_and_the_next_orchestrator_avoids_that_node_too() {
     for count in [1, 4] {
-        let mut cluster = Cluster::new(2);
+        let mut cluster = ClusterModel::new(2);
         cluster.agents[0].breaks = Some("web".to_owned());
         cluster.apply(spec("web", json!({ "count": count })));
         cluster.finish("web");
@@ -147,7 +147,7 @@ fn an_instance_that_fails_only_on_one_node_moves_and_the_next_orchestrator_avoid
 
 #[test]
 fn a_node_on_which_an_instance_has_failed_is_tried_again_after_ten_minutes() {
-    let mut cluster = Cluster::new(2);
+    let mut cluster = ClusterModel::new(2);
     cluster.agents[0].breaks = Some("web".to_owned());
     cluster.apply(spec("web", json!({ "count": 2 })));
     cluster.finish("web");
@@ -158,7 +158,7 @@ fn a_node_on_which_an_instance_has_failed_is_tried_again_after_ten_minutes() {
 
 #[test]
 fn a_node_that_returns_with_less_memory_or_without_its_label_loses_what_it_can_no_longer_run() {
-    let mut cluster = Cluster::new(2);
+    let mut cluster = ClusterModel::new(2);
     cluster.agents[0].profile.labels.insert("gpu".to_owned(), "yes".to_owned());
     cluster.run(1);
     cluster.apply(spec("model", json!({ "placement": { "labels": { "gpu": "yes" } } })));

@@ -6,9 +6,9 @@ use serde_json::json;
 use tiebeam_api::deployment::{DeploymentState, ServiceSpec};
 use tiebeam_deployments::Resources;
 
-use crate::model::{Agent, Cluster, Link, spec};
+use crate::model::{Agent, ClusterModel, Link, spec};
 
-fn unplaced(cluster: &mut Cluster, spec: ServiceSpec) -> Vec<(u32, String)> {
+fn unplaced(cluster: &mut ClusterModel, spec: ServiceSpec) -> Vec<(u32, String)> {
     let name = spec.name.clone();
     cluster.run(1);
     cluster.apply(spec);
@@ -22,7 +22,7 @@ fn unplaced(cluster: &mut Cluster, spec: ServiceSpec) -> Vec<(u32, String)> {
 fn instances_are_numbered_from_0_and_spread_over_zones_and_then_over_nodes() {
     let mut agents: Vec<_> = (0..4).map(Agent::new).collect();
     agents[3].profile.zone = "b".to_owned();
-    let mut cluster = Cluster::of(agents, 0);
+    let mut cluster = ClusterModel::of(agents, 0);
     cluster.apply(spec("web", json!({ "count": 6 })));
     cluster.finish("web");
     assert_eq!(cluster.spread("web"), [1, 1, 1, 3]);
@@ -32,7 +32,7 @@ fn instances_are_numbered_from_0_and_spread_over_zones_and_then_over_nodes() {
 
 #[test]
 fn the_status_counts_the_nodes_for_each_obstacle_and_the_instance_starts_when_one_is_gone() {
-    let mut cluster = Cluster::new(4);
+    let mut cluster = ClusterModel::new(4);
     cluster.agents[1..].iter_mut().for_each(|agent| agent.profile.allowed.programs.clear());
     let reasons = unplaced(&mut cluster, spec("web", json!({ "count": 3, "resources": { "memory": "3GiB" } })));
     let reason = "3 of 4 nodes don't allow this command of python3, 1 lacks memory; see services.allow_programs";
@@ -56,17 +56,17 @@ fn each_constraint_has_its_own_sentence() {
         (|agent| agent.overload = Some("memory".to_owned()), json!({}), "is overloaded"),
     ];
     for (change, extra, reason) in cases {
-        let mut cluster = Cluster::new(1);
+        let mut cluster = ClusterModel::new(1);
         change(&mut cluster.agents[0]);
         assert_eq!(unplaced(&mut cluster, spec("web", extra)), [(1, format!("the only node {reason}"))]);
     }
-    let reasons = unplaced(&mut Cluster::new(0), spec("web", json!({})));
+    let reasons = unplaced(&mut ClusterModel::new(0), spec("web", json!({})));
     assert_eq!(reasons, [(1, "no node that runs services has reported; start an edge".to_owned())]);
 }
 
 #[test]
 fn a_node_that_is_nearly_full_by_its_measured_usage_is_chosen_last() {
-    let mut cluster = Cluster::new(2);
+    let mut cluster = ClusterModel::new(2);
     cluster.agents[0].usage = Resources { cpu_millis: 3_900, memory_bytes: 0 };
     cluster.run(1);
     cluster.apply(spec("web", json!({})));
@@ -77,7 +77,7 @@ fn a_node_that_is_nearly_full_by_its_measured_usage_is_chosen_last() {
 /// Akka's issue 31837.
 #[test]
 fn a_node_starts_four_instances_at_once_and_then_four_in_a_second() {
-    let mut cluster = Cluster::new(1);
+    let mut cluster = ClusterModel::new(1);
     let applied_at = cluster.now;
     cluster.apply(spec("web", json!({ "count": 12 })));
     cluster.finish("web");
@@ -88,7 +88,7 @@ fn a_node_starts_four_instances_at_once_and_then_four_in_a_second() {
 
 #[test]
 fn each_node_gets_one_instance_and_a_lost_node_keeps_its_own() {
-    let mut cluster = Cluster::new(3);
+    let mut cluster = ClusterModel::new(3);
     cluster.agents[2].profile.allowed.programs.clear();
     cluster.run(1);
     cluster.apply(spec("logs", json!({ "count": "each-node" })));
@@ -108,7 +108,7 @@ fn each_node_gets_one_instance_and_a_lost_node_keeps_its_own() {
 
 #[test]
 fn a_count_can_become_one_on_each_node_and_a_count_again() {
-    let mut cluster = Cluster::new(3);
+    let mut cluster = ClusterModel::new(3);
     for (count, spread) in [(json!(7), [3, 2, 2]), (json!("each-node"), [1, 1, 1]), (json!(6), [2, 2, 2])] {
         cluster.apply(spec("web", json!({ "count": count })));
         cluster.run(30);
@@ -118,7 +118,7 @@ fn a_count_can_become_one_on_each_node_and_a_count_again() {
 
 #[test]
 fn a_deleted_deployment_stays_listed_until_its_instances_have_stopped() {
-    let mut cluster = Cluster::new(2);
+    let mut cluster = ClusterModel::new(2);
     cluster.apply(spec("web", json!({ "count": 4 })));
     cluster.finish("web");
     cluster.edit("web", |deployment| deployment.is_deleted = true);
@@ -133,7 +133,7 @@ fn a_deleted_deployment_stays_listed_until_its_instances_have_stopped() {
 
 #[test]
 fn node_that_is_back_without_an_agent_is_no_host() {
-    let mut cluster = Cluster::new(3);
+    let mut cluster = ClusterModel::new(3);
     cluster.run(1);
     cluster.apply(spec("logs", json!({ "count": "each-node" })));
     cluster.finish("logs");

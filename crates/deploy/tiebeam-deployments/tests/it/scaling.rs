@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 use tiebeam_api::deployment::DeploymentState;
 use tiebeam_deployments::{Lag, Load};
 
-use crate::model::{Cluster, Link, spec};
+use crate::model::{ClusterModel, Link, spec};
 use crate::moves::running;
 
 fn scaled(by: &str, min: u32, target: u64) -> Value {
@@ -16,7 +16,7 @@ fn scaled(by: &str, min: u32, target: u64) -> Value {
 }
 
 /// Lets the instances share a load for some seconds, and returns the counts that followed each other.
-fn counts(cluster: &mut Cluster, seconds: u64, mut total: impl FnMut(u64) -> u64) -> Vec<u32> {
+fn counts(cluster: &mut ClusterModel, seconds: u64, mut total: impl FnMut(u64) -> u64) -> Vec<u32> {
     let mut counts = Vec::from_iter(cluster.record("web").count());
     for second in 0..seconds {
         let total = total(second);
@@ -126,7 +126,7 @@ fn an_update_of_a_deployment_at_zero_is_tried_with_one_instance() {
 
 #[test]
 fn a_first_version_that_fails_keeps_its_instance_although_there_is_no_lag() {
-    let mut cluster = Cluster::new(1);
+    let mut cluster = ClusterModel::new(1);
     let mut broken = scaled("lag", 0, 10);
     broken["env"] = json!({ "FAULT": "crashes" });
     cluster.apply(spec("web", broken));

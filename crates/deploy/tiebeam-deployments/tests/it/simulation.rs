@@ -12,7 +12,7 @@ use tiebeam_api::deployment::{Count, DataSpec, DeploymentState, Memory, Resource
 use tiebeam_deployments::{Lag, Report, Resources, Rollout, SCALE_DOWN_AFTER};
 use tiebeam_wire::NodeId;
 
-use crate::model::{Agent, Cluster, Link, spec};
+use crate::model::{Agent, ClusterModel, Link, spec};
 
 /// The time in which all instances of a new cluster must be healthy.
 pub(crate) const PLACED_WITHIN: Duration = Duration::from_secs(30);
@@ -35,7 +35,7 @@ pub(crate) struct Outcome {
 }
 
 struct Simulation {
-    cluster: Cluster,
+    cluster: ClusterModel,
     /// The last spec of each deployment that was applied, without its fault.
     specs: Vec<ServiceSpec>,
     /// The repairs of faults, by second.
@@ -73,13 +73,13 @@ pub(crate) fn run_with_data(seed: u64, edges: usize) -> Outcome {
 }
 
 fn run_specs(seed: u64, edges: usize, specs: Vec<ServiceSpec>, falsify: fn(&mut Report)) -> Outcome {
-    let mut cluster = Cluster::of((0..edges).map(edge).collect(), seed);
+    let mut cluster = ClusterModel::of((0..edges).map(edge).collect(), seed);
     cluster.falsify = falsify;
     cluster.lag = Some(Lag { records: LAG_TARGET, end: 0 });
     cluster.delay_max = Duration::from_millis(1_400);
     specs.iter().for_each(|spec| cluster.apply(spec.clone()));
     let healthy =
-        |cluster: &Cluster| specs.iter().map(|spec| cluster.processes.healthy(&spec.name).len()).sum::<usize>();
+        |cluster: &ClusterModel| specs.iter().map(|spec| cluster.processes.healthy(&spec.name).len()).sum::<usize>();
     let placed_after = cluster.run_until(120, |cluster| healthy(cluster) == edges * INSTANCES_PER_EDGE);
     cluster.run_until(30, |cluster| cluster.store.deployments.values().all(|it| it.record.rollout == Rollout::Done));
 
@@ -227,14 +227,14 @@ impl Simulation {
 }
 
 /// The count that the last lag needs is reached, within the tolerance of a tenth.
-fn check_scaled(cluster: &Cluster) {
+fn check_scaled(cluster: &ClusterModel) {
     let needed = (cluster.lag.map_or(0, |lag| lag.records) / LAG_TARGET).min(cluster.agents.len() as u64);
     let count = cluster.processes.healthy("scaled").len() as u64;
     assert!(count.abs_diff(needed) * 10 <= count, "the lag needs {needed} instances, not {count}");
 }
 
 /// Counts converge, a good update ends with its version, a broken one is rolled back, and instances are spread.
-fn check_end(cluster: &mut Cluster, applied: &ServiceSpec) {
+fn check_end(cluster: &mut ClusterModel, applied: &ServiceSpec) {
     let name = &applied.name;
     let view = cluster.view(&applied.name);
     let record = cluster.record(name);

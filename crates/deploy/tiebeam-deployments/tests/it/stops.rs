@@ -5,12 +5,12 @@ use tiebeam_api::deployment::DeploymentState;
 use tiebeam_deployments::{Cause, InstanceState, Report};
 use tiebeam_wire::NodeId;
 
-use crate::model::{Cluster, Link, spec};
+use crate::model::{ClusterModel, Link, spec};
 use crate::moves::running;
 
 const ONLY: &str = "deployment web has healthy instances only on edge-0";
 
-fn obstacles(cluster: &mut Cluster) -> String {
+fn obstacles(cluster: &mut ClusterModel) -> String {
     cluster.planner().hosts().into_iter().flat_map(|host| host.stop_obstacles).collect()
 }
 
@@ -104,7 +104,7 @@ fn crash_loop_degrades_a_deployment_while_its_instance_is_up() {
 
 #[test]
 fn first_version_that_recovers_avoids_no_node() {
-    let mut cluster = Cluster::new(2);
+    let mut cluster = ClusterModel::new(2);
     cluster.falsify = |report| {
         report.instances.iter_mut().for_each(|it| it.state = InstanceState::Failed("wrong login".to_owned()));
     };
@@ -125,7 +125,7 @@ fn first_version_that_recovers_avoids_no_node() {
 
 #[test]
 fn restart_tries_an_avoided_node_again() {
-    let mut cluster = Cluster::new(2);
+    let mut cluster = ClusterModel::new(2);
     cluster.agents[1].breaks = Some("web".to_owned());
     cluster.apply(spec("web", json!({ "count": 2 })));
     cluster.finish("web");

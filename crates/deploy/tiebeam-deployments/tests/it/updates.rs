@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 use tiebeam_api::deployment::DeploymentState;
 use tiebeam_deployments::{Cause, ChangeRefused, Deployment, Report, Rollout, Version};
 
-use crate::model::{Cluster, Link, spec};
+use crate::model::{ClusterModel, Link, spec};
 use crate::moves::running;
 
 fn release(count: impl Into<Value>, variable: &str, value: &str) -> Value {
@@ -12,7 +12,7 @@ fn release(count: impl Into<Value>, variable: &str, value: &str) -> Value {
 }
 
 /// Applies a spec, and returns the lowest and the highest healthy count until the deployment runs again.
-fn update(cluster: &mut Cluster, extra: Value) -> (usize, usize) {
+fn update(cluster: &mut ClusterModel, extra: Value) -> (usize, usize) {
     cluster.apply(spec("web", extra));
     let mut lowest = usize::MAX;
     let mut highest = 0;
@@ -25,7 +25,7 @@ fn update(cluster: &mut Cluster, extra: Value) -> (usize, usize) {
     (lowest, highest)
 }
 
-fn failure(cluster: &mut Cluster) -> (u64, String) {
+fn failure(cluster: &mut ClusterModel) -> (u64, String) {
     cluster.view("web").rolled_back.map(|failed| (failed.version, failed.reason)).unwrap()
 }
 
@@ -96,7 +96,7 @@ fn a_version_that_no_node_takes_is_rolled_back_and_stops_nothing() {
 
 #[test]
 fn a_first_version_that_never_gets_healthy_stays_on_one_node_and_the_next_version_repairs_it() {
-    let mut cluster = Cluster::new(8);
+    let mut cluster = ClusterModel::new(8);
     cluster.apply(spec("web", release(1, "FAULT", "crashes")));
     cluster.run(120);
     assert_eq!((cluster.view("web").state, cluster.store.starts.len()), (DeploymentState::Degraded, 3));
@@ -246,7 +246,7 @@ fn a_roll_back_to_an_exclusive_version_does_not_run_it_on_each_node() {
 #[test]
 fn a_broken_version_is_reported_and_spares_the_healthy_instances_of_an_unfinished_first_one() {
     for exclusive in [false, true] {
-        let mut cluster = Cluster::new(3);
+        let mut cluster = ClusterModel::new(3);
         cluster.apply(spec("web", json!({ "count": 18, "exclusive": exclusive })));
         cluster.run_until(10, |cluster| cluster.processes.healthy("web").len() >= 15);
         cluster.apply(spec("web", json!({ "count": 12, "exclusive": exclusive, "env": { "FAULT": "crashes" } })));

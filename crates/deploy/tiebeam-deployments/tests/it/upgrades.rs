@@ -11,7 +11,7 @@ use tiebeam_deployments::{
 use tiebeam_wire::{Instant, NodeId};
 
 /// A planner with two nodes, whose instances have the state that the test gives their version.
-struct Cluster {
+struct PlannerFixture {
     planner: Planner,
     nodes: u8,
     now: Instant,
@@ -27,7 +27,7 @@ fn module(digit: &str, count: u32, more: Value) -> ServiceSpec {
     ServiceSpec::from_json(&spec).unwrap()
 }
 
-impl Cluster {
+impl PlannerFixture {
     fn running(spec: ServiceSpec) -> Self {
         let now = Instant::default();
         let record = Deployment::new(spec, "test", 0);
@@ -109,7 +109,7 @@ fn canary_is_a_share_of_the_instances_or_of_the_actors_of_one() {
     for (count, canary, expected) in
         [(1, 10, vec![10]), (3, 10, vec![30]), (10, 30, vec![100; 3]), (4, 100, vec![100; 4])]
     {
-        let mut cluster = Cluster::running(module("a", count, json!({})));
+        let mut cluster = PlannerFixture::running(module("a", count, json!({})));
         let ids = cluster.ids();
         cluster.apply(module("b", count, json!({ "canary": canary, "memory": "8MiB" })));
         assert_eq!(cluster.shares(2), expected.into_iter().map(Some).collect::<Vec<_>>());
@@ -123,7 +123,7 @@ fn canary_is_a_share_of_the_instances_or_of_the_actors_of_one() {
 
 #[test]
 fn failed_upgrade_returns_in_place_and_an_instance_that_cannot_return_stays_where_it_is() {
-    let mut cluster = Cluster::running(module("a", 2, json!({})));
+    let mut cluster = PlannerFixture::running(module("a", 2, json!({})));
     let ids = cluster.ids();
     cluster.apply(module("b", 2, json!({})));
     cluster.set(2, InstanceState::NotUpgraded("too high".to_owned()));
@@ -142,7 +142,7 @@ fn failed_upgrade_returns_in_place_and_an_instance_that_cannot_return_stays_wher
 
 #[test]
 fn instance_stays_where_it_is_while_its_return_takes_longer_than_the_timeout() {
-    let mut cluster = Cluster::running(module("a", 1, json!({})));
+    let mut cluster = PlannerFixture::running(module("a", 1, json!({})));
     let ids = cluster.ids();
     cluster.apply(module("b", 1, json!({})));
     cluster.states.insert(1, InstanceState::Starting);
@@ -153,7 +153,7 @@ fn instance_stays_where_it_is_while_its_return_takes_longer_than_the_timeout() {
 
 #[test]
 fn instances_of_a_module_do_not_move_to_a_new_node() {
-    let mut cluster = Cluster::running(module("a", 6, json!({})));
+    let mut cluster = PlannerFixture::running(module("a", 6, json!({})));
     let ids = cluster.ids();
     cluster.nodes = 3;
     (0..10).for_each(|_| cluster.run());
@@ -162,7 +162,7 @@ fn instances_of_a_module_do_not_move_to_a_new_node() {
 
 #[test]
 fn other_arguments_need_new_instances() {
-    let mut cluster = Cluster::running(module("a", 2, json!({ "args": 1 })));
+    let mut cluster = PlannerFixture::running(module("a", 2, json!({ "args": 1 })));
     let ids = cluster.ids();
     cluster.states.insert(2, InstanceState::Healthy);
     cluster.apply(module("a", 2, json!({ "args": 2 })));
@@ -172,14 +172,14 @@ fn other_arguments_need_new_instances() {
 #[test]
 fn actor_that_hands_over_its_state_stops_before_its_successor_starts() {
     let actor = |args| ServiceSpec::from_json(&json!({ "name": "shop", "actor": { "offer": "cart", "args": args } }));
-    let mut cluster = Cluster::running(actor(1).unwrap());
+    let mut cluster = PlannerFixture::running(actor(1).unwrap());
     cluster.apply(actor(2).unwrap());
     assert_eq!((cluster.shares(1).len(), cluster.shares(2).len()), (0, 1));
 }
 
 #[test]
 fn restart_replaces_the_instances_of_a_module_and_later_versions_upgrade_them() {
-    let mut cluster = Cluster::running(module("a", 1, json!({})));
+    let mut cluster = PlannerFixture::running(module("a", 1, json!({})));
     let first = cluster.ids();
     cluster.record.restart("test", 0).unwrap();
     cluster.revision += 1;

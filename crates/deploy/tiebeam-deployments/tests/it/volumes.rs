@@ -5,7 +5,7 @@ use tiebeam_api::deployment::{DeploymentState, ServiceSpec};
 use tiebeam_deployments::{InstanceState, Report};
 use tiebeam_wire::NodeId;
 
-use crate::model::{Cluster, Link, spec};
+use crate::model::{ClusterModel, Link, spec};
 
 fn database(env: Value) -> ServiceSpec {
     let container = json!({ "image": "postgres:17", "volumes": { "data": "/data" } });
@@ -13,8 +13,8 @@ fn database(env: Value) -> ServiceSpec {
 }
 
 /// Returns a cluster of two nodes whose first one runs the database.
-fn running() -> Cluster {
-    let mut cluster = Cluster::new(2);
+fn running() -> ClusterModel {
+    let mut cluster = ClusterModel::new(2);
     for agent in &mut cluster.agents {
         agent.profile.allowed.images = vec!["*".to_owned()];
         agent.profile.has_docker = true;
@@ -25,7 +25,7 @@ fn running() -> Cluster {
     cluster
 }
 
-fn run_alone_on_its_node(cluster: &mut Cluster) {
+fn run_alone_on_its_node(cluster: &mut ClusterModel) {
     for _ in 0..150 {
         cluster.tick();
         assert!(cluster.processes.count("db") <= 1 && cluster.spread("db")[1] == 0);
@@ -50,7 +50,7 @@ fn pull_slowly(report: &mut Report) {
 }
 
 /// Returns a cluster whose update has been pulling for longer than its timeout.
-fn pulling() -> Cluster {
+fn pulling() -> ClusterModel {
     let mut cluster = running();
     cluster.falsify = pull_slowly;
     cluster.apply(database(json!({ "RELEASE": "2" })));
