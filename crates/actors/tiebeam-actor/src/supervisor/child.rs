@@ -68,7 +68,7 @@ impl Child {
         let started = (self.spec.start)(starter).await;
         match &started {
             Ok(pid) => tracing::debug!(child = self.spec.id, %pid, "child started"),
-            Err(reason) => tracing::debug!(child = self.spec.id, %reason, "child did not start"),
+            Err(_) => tracing::debug!(child = self.spec.id, "child did not start"),
         }
 
         self.state = match started {

@@ -137,7 +137,12 @@ impl System {
     }
 
     fn refuse_start(&self, from: Pid, call: Ref, refusal: &SpawnRefusal) {
-        tracing::debug!(%from, ?refusal, "refused to start an actor for another node");
+        match refusal {
+            // The reason is the program's text, and may hold its values.
+            SpawnRefusal::Start(_) => tracing::debug!(%from, "actor for another node has failed in its start"),
+            _ => tracing::debug!(%from, ?refusal, "refused to start an actor for another node"),
+        }
+
         self.answer_start(self.root(), from, call, codec::encode(CODEC_VERSION, refusal).into());
     }
 

@@ -105,7 +105,7 @@ struct BecameLeader(usize, Term);
 struct LostLeadership(usize);
 
 /// Asks a [`ConsumerHost`] to host one more partition, of which this node holds a replica. Adding a partition again has
-/// no effect. Partitions beyond 256 are not hosted, and an error is logged.
+/// no effect. Beyond [`tiebeam_log::GROUPS_MAX`] partitions, an error is logged instead.
 #[derive(Debug)]
 pub struct AddPartition {
     /// The partition whose records the consumer gets while this node leads it.
