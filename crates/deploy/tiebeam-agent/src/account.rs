@@ -16,7 +16,8 @@ pub(crate) struct Account {
 }
 
 impl Account {
-    /// Looks up a name or a number. It reads the files itself, as runc does, since a static program has no name service.
+    /// Looks up a name or a number. It reads the files itself, as runc does, since a static program has no name
+    /// service.
     pub(crate) fn find(user: &str) -> io::Result<Self> {
         let read = |path| String::from_utf8_lossy(&fs::read(path).unwrap_or_default()).into_owned();
         Self::parse(user, &read("/etc/passwd"), &read("/etc/group"))

@@ -18,7 +18,8 @@ const BLOCKING_TRANSFER_WAIT_MAX: Duration = Duration::from_secs(30);
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Ends the registration, and waits for the running calls. Those without an end, such as WebSockets, get `stop_timeout`.
+/// Ends the registration, and waits for the running calls. Those without an end, such as WebSockets, get
+/// `stop_timeout`.
 pub(crate) async fn finish_calls(instance: &Instance, endpoint: &mut Endpoint) {
     let stop_timeout = instance.stop_timeout();
     let blocks_successor = instance.assignment.is_exclusive || instance.spec.has_state();

@@ -62,7 +62,8 @@ impl Health {
         self.healthy_after = self.healthy_after.min(PROVEN_HEALTHY_AFTER);
     }
 
-    /// Notes that the instance has been healthy with `spec`. A module starts in milliseconds, so it then serves at once.
+    /// Notes that the instance has been healthy with `spec`. A module starts in milliseconds, so it then serves at
+    /// once.
     pub(crate) fn set_healthy_before(&mut self, spec: &DeploymentSpec) {
         self.serves_at_once = spec.module.is_some();
     }

@@ -1,6 +1,7 @@
 //! Gives each instance with `process.node` the identity and the configuration of a hosted node.
 //!
-//! An instance takes the lowest free slot, from which its id follows. So updates don't add ever more ids to the cluster.
+//! An instance takes the lowest free slot, from which its id follows. So updates don't add ever more ids to the
+//! cluster.
 
 use std::collections::BTreeMap;
 use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, chown};

@@ -1,8 +1,8 @@
 //! Runs the instances of deployments that the orchestrator has assigned to this node.
 //!
 //! The [`Agent`] follows the node's assignments, and gives each one a child below the branch `services` of the tree.
-//! That child starts the program, container, actor or module, checks its health, registers it as a service, and starts it again
-//! when it ends.
+//! That child starts the program, container, actor or module, checks its health, registers it as a service, and starts
+//! it again when it ends.
 //!
 //! # Contract
 //!

@@ -21,8 +21,8 @@ pub(crate) struct Marks {
 }
 
 impl Marks {
-    /// Derives them from the data directory, which only one node uses at a time. Its path alone won't do, because a node
-    /// also sees the processes in containers, where other nodes may have the same path.
+    /// Derives them from the data directory, which only one node uses at a time. Its path alone won't do, because a
+    /// node also sees the processes in containers, where other nodes may have the same path.
     pub(crate) fn of_node(dir: &Path) -> Self {
         let (device, inode) = dir.metadata().map(|metadata| (metadata.dev(), metadata.ino())).unwrap_or_default();
         let node = crc32c(format!("{device} {inode} {}", dir.display()).as_bytes());

@@ -27,7 +27,8 @@ type Compiled = Arc<OnceCell<Result<Module, InvalidModule>>>;
 
 #[derive(Default)]
 pub(crate) struct Modules {
-    /// By deployment, each with its hash, the one that was needed last first. They serve restarts while the cores are away.
+    /// By deployment, each with its hash, the one that was needed last first. They serve restarts while the cores are
+    /// away.
     compiled: Mutex<BTreeMap<String, VecDeque<(String, Compiled)>>>,
     groups: Mutex<Vec<(String, Weak<ActorGroup>)>>,
     pub(crate) producers: Producers,

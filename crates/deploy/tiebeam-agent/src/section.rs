@@ -27,8 +27,8 @@ pub struct ServicesSection {
     pub allow_nodes: bool,
     /// The users as which programs may run, such as `www-data` or `app-*`. Default none: only the node's own.
     pub allow_users: Vec<String>,
-    /// Where instances have their data, delivered files and logs, as an absolute path. No other node may use it. Default
-    /// empty: `services` in the node's data directory.
+    /// Where instances have their data, delivered files and logs, as an absolute path. No other node may use it.
+    /// Default empty: `services` in the node's data directory.
     pub dir: PathBuf,
     /// The images that may run, such as `nginx:*`. Default none.
     pub allow_images: Vec<String>,

@@ -16,7 +16,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const QUESTION_INTERVAL: Duration = Duration::from_millis(250);
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Waits while a deployment is healthy only on this node, and another node might take it over. The caller limits the time.
+/// Waits while a deployment is healthy only on this node, and another node might take it over. The caller limits the
+/// time.
 pub(crate) async fn wait(instances: &Instances) {
     let cluster = &instances.host.context.cluster;
     let served_elsewhere = async {

@@ -8,7 +8,8 @@ use tiebeam_api::deployment::ExposeSpec;
 
 use crate::deployment::{Deployment, Version};
 
-/// The ports that the cluster chooses from. They lie below the node ports of Kubernetes and the ephemeral ones of Linux.
+/// The ports that the cluster chooses from. They lie below the node ports of Kubernetes and the ephemeral ones of
+/// Linux.
 const CHOSEN_PORTS: RangeInclusive<u16> = 20_000..=29_999;
 
 /// The addresses at which the listeners for services offer a deployment.

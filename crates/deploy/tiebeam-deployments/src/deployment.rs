@@ -422,8 +422,9 @@ impl Deployment {
         self.failed_update = None;
     }
 
-    /// Returns whether the target may give way to `replaced` after the update has ended. An administrator's roll-back is
-    /// not undone. The end of an update frees the addresses and volumes that only `replaced` has for other deployments.
+    /// Returns whether the target may give way to `replaced` after the update has ended. An administrator's roll-back
+    /// is not undone. The end of an update frees the addresses and volumes that only `replaced` has for other
+    /// deployments.
     fn may_return_to(&self, replaced: &Version) -> bool {
         let old = &replaced.spec;
         let new = &self.target.spec;

@@ -5,7 +5,8 @@
 //! - Administrators change a [`Deployment`] through its methods, on any node, and store it if its key is unchanged.
 //! - Each agent runs the [`Assignment`]s below [`keys::assignments_of`] its node, and sends a [`Report`] every
 //!   [`REPORT_INTERVAL`] and after each change.
-//! - The orchestrator gives records, reports and the time to one [`Planner`], and stores the [`Change`]s that it returns.
+//! - The orchestrator gives records, reports and the time to one [`Planner`], and stores the [`Change`]s that it
+//!   returns.
 //!
 //! Records and messages are JSON. A reader ignores fields that it doesn't know, except in a spec.
 //!
@@ -14,8 +15,8 @@
 //! - The instances that may run on a node reserve at most its capacity, and its allow lists, labels and zone match.
 //! - A healthy instance is stopped only after its replacement is healthy. The exceptions are exclusive instances,
 //!   those that hand over their state, those with data on their node, and updates for which no node has room.
-//! - An instance with a volume or a data directory starts only on the node that the stored record names for it, and after
-//!   its predecessor has stopped. It stays there until it is released, even if that node no longer matches.
+//! - An instance with a volume or a data directory starts only on the node that the stored record names for it, and
+//!   after its predecessor has stopped. It stays there until it is released, even if that node no longer matches.
 //! - An update stops such an instance only when its node has the new image or files.
 //! - An instance of a module is upgraded in place, and never replaced because that has failed.
 //! - An update ends: with the new version, or with the last good one.

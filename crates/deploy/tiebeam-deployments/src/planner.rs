@@ -248,8 +248,8 @@ impl Planner {
         self.hosts_within_reach(&|_| true)
     }
 
-    /// As [`Planner::hosts`], but no stop relies on a node that isn't reached. The planner itself counts a silent node as
-    /// lost only after seconds.
+    /// As [`Planner::hosts`], but no stop relies on a node that isn't reached. The planner itself counts a silent node
+    /// as lost only after seconds.
     #[must_use]
     pub fn hosts_within_reach(&self, is_reached: &dyn Fn(NodeId) -> bool) -> Vec<HostView> {
         let tracked = self.deployments.values().map(|tracked| &tracked.instances);

@@ -116,7 +116,8 @@ impl<W: Write> Packer<W> {
     }
 }
 
-/// An absolute link may work on the node, as that of a virtual environment to its Python does. Such a relative one can't.
+/// An absolute link may work on the node, as that of a virtual environment to its Python does. Such a relative one
+/// can't.
 fn leaves_archive(link: &Path, target: &Path) -> bool {
     let steps = target.components().filter(|step| *step != Component::CurDir);
     steps.take_while(|step| *step == Component::ParentDir).count() >= link.components().count()

@@ -1,7 +1,7 @@
 //! Packs, stores and unpacks the files that deployments bring to their nodes.
 //!
-//! [`pack`] turns a file or a directory into an **archive**, a tar file that is compressed with zstd. An archive travels
-//! in **parts**. Its [`Manifest`] lists their hashes, and the hash of that list names the archive.
+//! [`pack`] turns a file or a directory into an **archive**, a tar file that is compressed with zstd. An archive
+//! travels in **parts**. Its [`Manifest`] lists their hashes, and the hash of that list names the archive.
 //!
 //! # Contract
 //!

@@ -7,8 +7,8 @@
 //!
 //! # Contract
 //!
-//! - A call that was certainly not handled goes to another instance: the instance has stopped or is full, its node can't
-//!   be connected, or its port refuses the connection. Any other call is repeated only if it is idempotent.
+//! - A call that was certainly not handled goes to another instance: the instance has stopped or is full, its node
+//!   can't be connected, or its port refuses the connection. Any other call is repeated only if it is idempotent.
 //! - A call that finds no instance wakes the deployment, and waits for an instance until its timeout.
 //! - After [`Endpoint::drain`] no call runs, and none begins.
 //! - Bodies between HTTP clients and HTTP instances stream with back-pressure, as do upgrades and TCP connections. A

@@ -9,7 +9,8 @@ use tokio::sync::Notify;
 
 use crate::message::Failure;
 
-/// The maximum number of calls with whole bodies that run at one instance. Further ones go to another instance, or wait.
+/// The maximum number of calls with whole bodies that run at one instance. Further ones go to another instance, or
+/// wait.
 const CALLS_MAX: u64 = 1024;
 
 /// The maximum number of proxied requests, WebSockets and TCP connections at one instance. Each takes one of Linux's

@@ -45,8 +45,8 @@ impl DeploymentClient {
     /// Passes a request to an instance as a reverse proxy does, and returns when the answer begins.
     ///
     /// Bodies of any size stream to and from instances that speak HTTP; other instances get them whole. The
-    /// [timeout](Self::timeout) begins anew whenever a piece of the request is read. If the instance accepts an upgrade,
-    /// a task relays the connection, and keeps the request's extensions until it ends.
+    /// [timeout](Self::timeout) begins anew whenever a piece of the request is read. If the instance accepts an
+    /// upgrade, a task relays the connection, and keeps the request's extensions until it ends.
     ///
     /// # Errors
     /// As for [`DeploymentClient::call`]. If the answer is cut later, its body fails.

@@ -59,7 +59,8 @@ pub(crate) async fn receive_answer(tunnel: Tunnel, body: &Upload) -> Result<Answ
     Ok(Answer::new(status, headers.parse()?, content))
 }
 
-/// Waits until the instance has taken a TCP connection. The client has sent nothing yet, so another instance may get it.
+/// Waits until the instance has taken a TCP connection. The client has sent nothing yet, so another instance may get
+/// it.
 pub(crate) async fn receive_connection(tunnel: Tunnel) -> Result<ByteStream, Failure> {
     match tunnel.receive().await {
         Ok(Message::Continue) => Ok(ByteStream::Tunnel(tunnel)),

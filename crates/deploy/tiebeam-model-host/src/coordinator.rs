@@ -54,7 +54,8 @@ impl Coordinator {
         Self { cluster, kv, placing: Arc::default(), reports: Arc::default(), silent_since: Arc::default() }
     }
 
-    /// Returns where a model is, after making its replicas match its declaration. Reports from before `since` don't count.
+    /// Returns where a model is, after making its replicas match its declaration. Reports from before `since` don't
+    /// count.
     pub(crate) async fn locate(&self, model: &str, priority: Priority, since: Instant) -> Result<Location, ModelError> {
         let (declaration, reports) = futures::join!(self.read(model), self.reports(since));
         let declaration = declaration?;

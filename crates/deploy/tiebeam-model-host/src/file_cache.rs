@@ -1,7 +1,7 @@
 //! The files that a node has downloaded: `models/COMMIT/PATH` in its data directory.
 //!
-//! A file gets its name when it is complete and has its checksum. It is verified again at its first load after each start,
-//! and after it has changed. Until then it is `PATH.partial`, where the next attempt continues.
+//! A file gets its name when it is complete and has its checksum. It is verified again at its first load after each
+//! start, and after it has changed. Until then it is `PATH.partial`, where the next attempt continues.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};

@@ -221,8 +221,8 @@ impl<T: Clone> Queue<T> {
         Ok(())
     }
 
-    /// Returns a time that a request seldom beats. How long a server takes depends on the answer, which nobody knows, so
-    /// a few long ones prove nothing.
+    /// Returns a time that a request seldom beats. How long a server takes depends on the answer, which nobody knows,
+    /// so a few long ones prove nothing.
     fn least_time(&self, entry: &Entry<T>) -> Duration {
         let is_known = !self.limits.is_preemptible || self.speed.samples >= SERVER_SAMPLES_MIN;
         if is_known { self.speed.best(entry.cost_due()) } else { Duration::ZERO }

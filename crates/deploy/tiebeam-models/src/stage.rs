@@ -17,8 +17,8 @@ struct Calls<E> {
 impl Model {
     /// Describes a stage that sends the `request` of each event on the slow path, and emits the event with the answer.
     ///
-    /// Each of its [workers](Stage::workers) has one request at a time, and the model joins them into batches. A request
-    /// that fails is a failure of its event, which the stage [tries again](Stage::attempts_max).
+    /// Each of its [workers](Stage::workers) has one request at a time, and the model joins them into batches. A
+    /// request that fails is a failure of its event, which the stage [tries again](Stage::attempts_max).
     pub fn stage<E: Clone + Send + Sync + 'static>(
         &self,
         name: impl Into<String>,

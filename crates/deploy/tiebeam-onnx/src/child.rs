@@ -32,7 +32,8 @@ static ENTRY: extern "C" fn() = enter;
 
 /// Returns the program to start with [`CHILD_VARIABLE`].
 ///
-/// There is none outside Linux, if this code is part of a shared library, or if the executable's file grants privileges.
+/// There is none outside Linux, if this code is part of a shared library, or if the executable's file grants
+/// privileges.
 #[must_use]
 pub fn child_program() -> Option<&'static Path> {
     let executable = std::fs::read_link(OWN_EXECUTABLE).ok()?;

@@ -52,7 +52,8 @@ impl Election {
         }
     }
 
-    /// Writes this operator's name into the lease, and waits until no predecessor works. Returns false if another leads.
+    /// Writes this operator's name into the lease, and waits until no predecessor works. Returns false if another
+    /// leads.
     async fn campaign(&self) -> Result<bool> {
         // The others would take the lease from a pod that isn't ready yet.
         if self.pods.get_opt(&self.identity).await?.is_some_and(|pod| !is_ready(&pod)) {

@@ -110,7 +110,8 @@ async fn run(Options { all_namespaces, listen, ipv6, platform_assigns_users, pod
     let listen = listen.unwrap_or_else(|| platform.any_address(METRICS_PORT));
     let mut terminate = signal(SignalKind::terminate()).map_err(FatalError::Signal)?;
     let mut config = kube::Config::infer().await.map_err(|error| FatalError::Config { error: Box::new(error) })?;
-    // The client would repeat an eviction that a disruption budget refuses for minutes. Reconciliations are repeated anyway.
+    // The client would repeat an eviction that a disruption budget refuses for minutes. Reconciliations are repeated
+    // anyway.
     config.default_retry = false;
     let client = kube::Client::try_from(config);
     let client = client.map_err(|error| FatalError::Client { error: Box::new(error) })?;

@@ -19,8 +19,8 @@ pub(crate) async fn run(topics: Topics, inbox: Inbox) {
     repeat(|| inbox.summary().unwrap_or_default().lag_sources, |source| report(&topics, &inbox, source)).await;
 }
 
-/// Reports each source in each interval, unless its last report hasn't ended. Sources don't wait for each other, since a
-/// topic that doesn't answer would let the lags of all others expire.
+/// Reports each source in each interval, unless its last report hasn't ended. Sources don't wait for each other, since
+/// a topic that doesn't answer would let the lags of all others expire.
 async fn repeat<F: Future<Output = ()>>(sources: impl Fn() -> Vec<LagSource>, report: impl Fn(LagSource) -> F) {
     let mut reports = FuturesUnordered::new();
     let mut busy = BTreeSet::new();

@@ -2,8 +2,8 @@
 //!
 //! # Contract
 //!
-//! - Every node serves the admin operations and the pages. A change is one transaction on the deployment's record, so it
-//!   doesn't need the orchestrator. From cluster version 3 on.
+//! - Every node serves the admin operations and the pages. A change is one transaction on the deployment's record, so
+//!   it doesn't need the orchestrator. From cluster version 3 on.
 //! - The orchestrator runs on the leader of `meta`. In each round it gives records, reports and lags to the
 //!   [`Planner`](tiebeam_deployments::Planner), and stores the changes that this returns. It makes no decisions itself.
 //! - Each of its transactions compares its fence, so an orchestrator that was deposed changes nothing.

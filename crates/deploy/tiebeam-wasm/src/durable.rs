@@ -1,7 +1,7 @@
 //! Runs the jobs of durable actors in a module.
 //!
-//! A module can't unwind, so a method that panics or lacks a row ends its whole job with a trap. The module reports each
-//! step before, from which this file makes the outcome that native code would have returned.
+//! A module can't unwind, so a method that panics or lacks a row ends its whole job with a trap. The module reports
+//! each step before, from which this file makes the outcome that native code would have returned.
 
 use std::time::Duration;
 

@@ -86,8 +86,8 @@ impl ActorGroup {
 
     /// Moves actors to `release`, until `percent` of them run it. The first actor comes last.
     ///
-    /// Each actor changes its code before its next message. A later upgrade ends this one, and dropping the future leaves
-    /// each actor with one code or the other.
+    /// Each actor changes its code before its next message. A later upgrade ends this one, and dropping the future
+    /// leaves each actor with one code or the other.
     ///
     /// # Errors
     /// Stops at the first actor that can't be migrated. That one continues with its old code.

@@ -1,7 +1,7 @@
 //! Runs WebAssembly modules as actors, and replaces their code while they run.
 //!
-//! A [`Module`] is compiled code. A [`Release`] adds its limits and what it may reach. An [`ActorGroup`] is a first actor
-//! with all that it has started, and moves them from one release to another.
+//! A [`Module`] is compiled code. A [`Release`] adds its limits and what it may reach. An [`ActorGroup`] is a first
+//! actor with all that it has started, and moves them from one release to another.
 //!
 //! # Contract
 //!

@@ -20,7 +20,8 @@ pub(crate) struct Members {
 #[derive(Default)]
 pub(crate) struct MembersState {
     pub(crate) releases: BTreeMap<Pid, Arc<Release>>,
-    /// Counts the upgrades. An actor takes new code only for the newest, so one that was given up changes nothing later.
+    /// Counts the upgrades. An actor takes new code only for the newest, so one that was given up changes nothing
+    /// later.
     pub(crate) upgrade: u64,
     pub(crate) is_closed: bool,
     /// The actors of other services, each with its service. They stay reachable after they have ended.

@@ -1,4 +1,5 @@
-//! The consumer protocol of KIP-848, in which the coordinator assigns the partitions and no member waits for all others.
+//! The consumer protocol of KIP-848, in which the coordinator assigns the partitions and no member waits for all
+//! others.
 //!
 //! ```text
 //! members, subscriptions ──▶ group epoch ──▶ target assignment ──▶ each member gives up partitions,

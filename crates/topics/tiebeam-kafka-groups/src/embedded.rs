@@ -1,7 +1,7 @@
 //! The subscriptions and assignments that consumers embed in the requests of the classic protocol.
 //!
-//! The decoders of `kafka_protocol` would reserve memory for as many entries as a client claims. These allocate only for
-//! the entries that are there.
+//! The decoders of `kafka_protocol` would reserve memory for as many entries as a client claims. These allocate only
+//! for the entries that are there.
 
 use bytes::{Buf, BufMut, Bytes};
 

@@ -3,8 +3,8 @@
 use kafka_protocol::ResponseError;
 use tiebeam_topics::internal::{InternalGroup, InternalTopic};
 
-/// Returns whether lists show `topic`. A consumer with a pattern would get delayed records early, and some ignore that a
-/// topic is internal.
+/// Returns whether lists show `topic`. A consumer with a pattern would get delayed records early, and some ignore that
+/// a topic is internal.
 pub(crate) fn is_listed(topic: &str) -> bool {
     !matches!(InternalTopic::of(topic), Some(InternalTopic::Delayed(_) | InternalTopic::Events | InternalTopic::Files))
 }

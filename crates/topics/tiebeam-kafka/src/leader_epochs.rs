@@ -84,7 +84,8 @@ impl Broker {
         let found = self.topics.unless_offline(&partition, find).await.flatten();
         let (end, epochs) = found.ok_or(ResponseError::NotLeaderOrFollower)?;
         let latest = epoch_of_term(epochs.at(end)).max(self.leader_epoch(&partition).await);
-        // Such an epoch is one of an earlier topic with this name. The client's metadata may be newer than the broker's.
+        // Such an epoch is one of an earlier topic with this name. The client's metadata may be newer than the
+        // broker's.
         if asked.leader_epoch > latest.max(asked.current_leader_epoch) {
             return Ok((NO_EPOCH, -1));
         }

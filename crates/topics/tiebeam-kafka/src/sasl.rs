@@ -7,8 +7,8 @@
 //!
 //! # Contract
 //!
-//! - A client with a certificate, or of a listener that requires no sign-in, is served in `Begun`. It gives that up with
-//!   its handshake.
+//! - A client with a certificate, or of a listener that requires no sign-in, is served in `Begun`. It gives that up
+//!   with its handshake.
 //! - An error reveals neither whether the user exists nor what was wrong.
 //! - A connection has one attempt.
 //! - A connection outlives a change of its password, but not the removal, even if the user has a new one since.

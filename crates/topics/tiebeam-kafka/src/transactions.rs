@@ -1,6 +1,7 @@
 //! Answers the requests of transactional producers with the coordinator of [`tiebeam_topics::transaction`].
 //!
-//! Before cluster version 3, and for a transaction that was open at the upgrade, [`crate::staging`] answers them instead.
+//! Before cluster version 3, and for a transaction that was open at the upgrade, [`crate::staging`] answers them
+//! instead.
 
 mod describe;
 mod offsets;

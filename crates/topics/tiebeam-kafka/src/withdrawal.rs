@@ -41,8 +41,8 @@ impl Broker {
 pub struct Withdrawal(pub(crate) Arc<Broker>);
 
 impl Withdrawal {
-    /// Removes the broker from the metadata of the others, and then closes its connections. The only broker of a cluster
-    /// keeps its clients.
+    /// Removes the broker from the metadata of the others, and then closes its connections. The only broker of a
+    /// cluster keeps its clients.
     pub async fn begin(&self) {
         let Broker { brokers, is_stopping, disconnects, .. } = &*self.0;
         brokers.withdraw();

@@ -210,7 +210,8 @@ impl SchemaCache {
         Ok(validated.map_err(|cause| Rejection::Mismatch { id, cause }))
     }
 
-    /// Returns the keys from that of the missing `id` to the next one that exists. The key of the last id follows all ids.
+    /// Returns the keys from that of the missing `id` to the next one that exists. The key of the last id follows all
+    /// ids.
     async fn gap_from(&self, id: u32) -> Result<Range<String>, Error> {
         let start = Key::Id(id).path();
         let page = self.kv.range(&Keys::Prefix(SCHEMAS_PREFIX.to_owned()), &start, 1).await?;

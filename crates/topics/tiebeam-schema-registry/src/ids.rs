@@ -1,7 +1,8 @@
 //! Chooses the ids of new schemas.
 //!
 //! Clients and records may still have ids that a recovery or a restore has lost. So each high id belongs to a time, and
-//! isn't given out before it. After a loss, ids continue from the time of the new epoch, which no earlier one has reached.
+//! isn't given out before it. After a loss, ids continue from the time of the new epoch, which no earlier one has
+//! reached.
 
 use std::time::Duration;
 
@@ -13,7 +14,8 @@ const ORIGIN_ID: u32 = 10_000_000;
 const ORIGIN_MS: u64 = 1_767_225_600_000;
 /// The time from one id to the next.
 const STEP_MS: u64 = 500;
-/// The highest id that an epoch continues from, in 2057. The rest of the 31 bits of clients' ids is left for counting on.
+/// The highest id that an epoch continues from, in 2057. The rest of the 31 bits of clients' ids is left for counting
+/// on.
 const EPOCH_ID_MAX: u32 = 2_000_000_000;
 /// The highest id that can be imported. It leaves the same room.
 pub(crate) const IMPORTED_ID_MAX: u32 = 2_000_000_000;

@@ -20,7 +20,8 @@ use crate::source::Source;
 /// The name of the schema's own file, as in Confluent's clients. The name that a client sends must not change the id.
 const FILE_NAME: &str = "default";
 
-/// The deepest nesting of brackets in a text, and the most dots of a name. The parsers recurse into the values of options.
+/// The deepest nesting of brackets in a text, and the most dots of a name. The parsers recurse into the values of
+/// options.
 const BRACKETS_MAX: usize = 100;
 
 #[derive(Debug)]

@@ -241,7 +241,8 @@ pub trait TopicAdmin: Catalog {
     /// Deletes a topic with all its records and the offsets of its consumers.
     fn delete<'a>(&'a self, topic: &'a str) -> BoxFuture<'a, Result<(), TopicError>>;
 
-    /// Returns whether a backup is known to need the records of `partition`, after waiting up to `wait` for that to end.
+    /// Returns whether a backup is known to need the records of `partition`, after waiting up to `wait` for that to
+    /// end.
     #[doc(hidden)]
     fn is_held_for_backup<'a>(&'a self, partition: &'a PartitionMeta, wait: Duration) -> BoxFuture<'a, bool> {
         let _ = (partition, wait);

@@ -82,8 +82,8 @@ pub trait Processor: Send + 'static {
         records: &[Record],
     ) -> impl Future<Output = Result<(), ProcessError>> + Send;
 
-    /// Returns after how long without records [`idle`](Self::idle) is called. The default is never. The time begins anew
-    /// when the consumer starts. Needs cluster version 3; until then the consumer logs an error and is never idle.
+    /// Returns after how long without records [`idle`](Self::idle) is called. The default is never. The time begins
+    /// anew when the consumer starts. Needs cluster version 3; until then the consumer logs an error and is never idle.
     fn idle_time(&self) -> Option<Duration> {
         None
     }

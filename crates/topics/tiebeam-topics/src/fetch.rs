@@ -239,11 +239,12 @@ fn read_bytes(
     Ok((bytes.into(), status))
 }
 
-/// Writes the leader epoch of each of `batches` into their concatenated `bytes`. Stored batches have none, because their
-/// bytes are on disk before their entry is committed.
+/// Writes the leader epoch of each of `batches` into their concatenated `bytes`. Stored batches have none, because
+/// their bytes are on disk before their entry is committed.
 fn write_epochs(partition: &Partition, batches: &[StoredBatch], mut bytes: &mut [u8]) {
     for batch in batches {
-        // An empty batch may replace those of several leaders, and a client takes its epoch for that of its last offset.
+        // An empty batch may replace those of several leaders, and a client takes its epoch for that of its last
+        // offset.
         let last = batch.base.advance(batch.end().since(batch.base) - 1);
         if let Some(epoch) = partition.leader_epochs().at(last) {
             set_leader_epoch(bytes, epoch);

@@ -50,7 +50,8 @@ struct DirIndex {
 }
 
 impl PartitionStore {
-    /// Keeps segments in `dir`, which is created with the first one. Their batches leave half of the volume's reserve free.
+    /// Keeps segments in `dir`, which is created with the first one. Their batches leave half of the volume's reserve
+    /// free.
     pub fn new(disk: Arc<dyn Disk>, dir: impl Into<PathBuf>, copier: Copier) -> Self {
         Self { disk, dir: dir.into(), copier, open: Arc::default(), index: Arc::default(), lacks_links: Arc::default() }
     }

@@ -45,7 +45,8 @@ pub enum ReaderKind {
     Group,
     /// A queue.
     Queue,
-    /// The first redrive of a dead-letter topic that has no other reader, or one that finds the value of a letter deleted.
+    /// The first redrive of a dead-letter topic that has no other reader, or one that finds the value of a letter
+    /// deleted.
     Redrive,
 }
 

@@ -217,7 +217,8 @@ impl SendError {
         matches!(self, Self::Schema(error) if error.is_retryable())
     }
 
-    /// Returns whether the record itself is at fault, so that the topic refuses it until its settings or schemas change.
+    /// Returns whether the record itself is at fault, so that the topic refuses it until its settings or schemas
+    /// change.
     #[must_use]
     pub const fn is_refusal(&self) -> bool {
         matches!(self, Self::Record(_) | Self::Schema(_)) && !self.is_retryable()
@@ -516,8 +517,8 @@ impl Producer {
         &self.inner.topic
     }
 
-    /// Makes this producer stop writing to a full partition instead of waiting for room, so that refused records are not
-    /// stored later. [`Producer::resume`] continues.
+    /// Makes this producer stop writing to a full partition instead of waiting for room, so that refused records are
+    /// not stored later. [`Producer::resume`] continues.
     pub(crate) fn stop_when_full(&self) {
         self.inner.context.stops_when_full.store(true, Ordering::Relaxed);
     }

@@ -12,8 +12,8 @@
 //!   first. Each queue of a topic gets every record.
 //! - A job has one valid [`Receipt`] at a time. It stays valid after its lease has expired, until another worker takes
 //!   the job or the job becomes a dead letter.
-//! - Leases and the numbers of deliveries are in the log of the job's partition, so they survive failovers and restarts.
-//!   Their times are those of the cluster's clock.
+//! - Leases and the numbers of deliveries are in the log of the job's partition, so they survive failovers and
+//!   restarts. Their times are those of the cluster's clock.
 //! - Jobs have no order, not even those with equal keys. One that stays leased or delayed holds up no other.
 //! - A dead letter is stored before its job is removed. A crash in between repeats the letter.
 

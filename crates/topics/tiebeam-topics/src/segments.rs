@@ -54,7 +54,8 @@ use crate::settings::SharedSettings;
 pub struct Segments {
     files: Files,
     settings: SharedSettings,
-    /// Half of the volume's reserve. A segment of at most this size can be split, compacted or repaired on a full volume.
+    /// Half of the volume's reserve. A segment of at most this size can be split, compacted or repaired on a full
+    /// volume.
     volume_bytes_max: u64,
     list: RwLock<SegmentList>,
     /// The offset before which all records are known to be deleted. A lagging replica may not have applied that yet.
@@ -110,7 +111,8 @@ pub enum SegmentError {
 }
 
 impl Segments {
-    /// Opens the segments of `group` in `dir`, which need not exist, and completes what a crash has interrupted. Blocks.
+    /// Opens the segments of `group` in `dir`, which need not exist, and completes what a crash has interrupted.
+    /// Blocks.
     pub(crate) fn open(
         disk: Arc<dyn Disk>,
         dir: PathBuf,
@@ -302,7 +304,8 @@ impl Segments {
         clean
     }
 
-    /// Returns the offsets from `start` on of the first segment that begins before `point` and isn't compacted up to it.
+    /// Returns the offsets from `start` on of the first segment that begins before `point` and isn't compacted up to
+    /// it.
     pub(crate) fn first_outdated(&self, start: Offset, point: Offset) -> Option<Range<Offset>> {
         let list = read_lock(&self.list);
         let found = list.all().iter().find(|segment| segment.end() > start && segment.header.compacted_to < point)?;

@@ -147,8 +147,8 @@ impl Allocation {
         self.reported(host).filter(|_| self.assignment.terms.image_digest.is_none())?.details.image_digest.as_ref()
     }
 
-    /// Returns whether it is a module that still serves, though its upgrade is late or has failed. Replacing it would lose
-    /// its state.
+    /// Returns whether it is a module that still serves, though its upgrade is late or has failed. Replacing it would
+    /// lose its state.
     pub(super) fn has_state(&self, host: &Host) -> bool {
         let is_down = |it: &InstanceReport| matches!(it.state, InstanceState::Failed(_) | InstanceState::Unhealthy(_));
         self.assignment.module.is_some() && host.reported(self.assignment.id).is_some_and(|reported| !is_down(reported))

@@ -1,7 +1,7 @@
 //! Chooses the count of a deployment from its load.
 //!
-//! As in Kubernetes' horizontal pod autoscaler, the count is the load divided by the target, with a tolerance, a limit on
-//! growth, and a stabilisation window for shrinking. As in KEDA, the steps between 0 and 1 follow activity.
+//! As in Kubernetes' horizontal pod autoscaler, the count is the load divided by the target, with a tolerance, a limit
+//! on growth, and a stabilisation window for shrinking. As in KEDA, the steps between 0 and 1 follow activity.
 
 use std::collections::VecDeque;
 use std::time::Duration;

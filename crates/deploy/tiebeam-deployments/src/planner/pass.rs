@@ -229,7 +229,8 @@ impl<'a> Pass<'a> {
         Placement::new(spec, &self.tracked.suitability[which as usize], &self.tracked.instances, self.hosts)
     }
 
-    /// Returns the role of an allocation's version; none if it was abandoned, or its node has another image for the tag.
+    /// Returns the role of an allocation's version; none if it was abandoned, or its node has another image for the
+    /// tag.
     fn which(&self, allocation: &Allocation) -> Option<Which> {
         if let Some(pinned) = self.record().image_digests.get(&allocation.assignment.version)
             && allocation.resolved_digest(&self.hosts[allocation.host]).is_some_and(|digest| digest != pinned)

@@ -22,7 +22,8 @@ const TICK: Duration = Duration::from_secs(1);
 /// so never send a request on a connection that is being closed.
 const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(75);
 
-/// How long a connection must have had no request before it is closed early. A busy client's next one may be on its way.
+/// How long a connection must have had no request before it is closed early. A busy client's next one may be on its
+/// way.
 const UNUSED_MIN: Duration = TICK;
 
 /// How long an idle connection has to close in good order, and the proxy to report a timeout itself.

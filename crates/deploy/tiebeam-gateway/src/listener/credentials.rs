@@ -27,7 +27,8 @@ pub(super) fn take_token(headers: &mut HeaderMap) -> Option<Token> {
     }
 }
 
-/// Removes all that looks like a credential of the cluster. Browsers send the dashboard's cookie to every port of its host.
+/// Removes all that looks like a credential of the cluster. Browsers send the dashboard's cookie to every port of its
+/// host.
 pub(super) fn remove_from_request(headers: &mut HeaderMap) {
     headers.remove(TOKEN);
     if headers.get_all(AUTHORIZATION).iter().filter_map(parse_authorization).any(|token| is_issued(&token.text)) {

@@ -58,7 +58,8 @@ impl Peer {
         name != "tiebeam-user" && (self.is_trusted || !is_forwarding(name))
     }
 
-    /// Returns the last address of `X-Forwarded-For` that is no trusted proxy. The client may have invented earlier ones.
+    /// Returns the last address of `X-Forwarded-For` that is no trusted proxy. The client may have invented earlier
+    /// ones.
     fn client_behind(&self, headers: &HeaderMap, proxies: &[Network]) -> IpAddr {
         let lines = headers.get_all(FOR).into_iter().rev();
         let hops = lines.flat_map(|line| line.as_bytes().rsplit(|byte| *byte == b','));

@@ -152,7 +152,8 @@ impl Connection {
         Self { sender, driver: Some(Box::new(driver)) }
     }
 
-    /// Reads and writes as far as possible. Returns the socket when HTTP ends on it; the head or the body has the error.
+    /// Reads and writes as far as possible. Returns the socket when HTTP ends on it; the head or the body has the
+    /// error.
     fn drive(&mut self, cx: &mut Context<'_>) -> Option<http1::Parts<TokioIo<RequestSocket>>> {
         let driver = self.driver.as_mut()?;
         // If the task's budget ran out, hyper would take its queue for empty, and call a busy connection ready.

@@ -1,7 +1,7 @@
 //! Decides from a model's files what is made of its outputs.
 //!
-//! The library sentence-transformers lists a model's layers in `modules.json`. An export to ONNX has either all of them,
-//! with the output `sentence_embedding`, or only the first one.
+//! The library sentence-transformers lists a model's layers in `modules.json`. An export to ONNX has either all of
+//! them, with the output `sentence_embedding`, or only the first one.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

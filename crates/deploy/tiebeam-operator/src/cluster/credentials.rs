@@ -103,7 +103,8 @@ impl Credentials {
         })
     }
 
-    /// Makes new ones. If the cluster's Secret was lost, that of a node still has the cookie and the trusted authorities.
+    /// Makes new ones. If the cluster's Secret was lost, that of a node still has the cookie and the trusted
+    /// authorities.
     pub(super) fn generate(cluster: &str, given: Option<Signer>, of_node: Option<&Secret>) -> Result<Self> {
         let own = Signer::generate(cluster)?;
         let kept = |key| secret::text(of_node?, key);

@@ -19,8 +19,8 @@ use crate::error::{Error, Result};
 use crate::resource::Pending;
 
 impl Run<'_> {
-    /// Reads or makes the cluster's credentials, and takes the next step towards another authority. Also returns whether
-    /// that way has ended.
+    /// Reads or makes the cluster's credentials, and takes the next step towards another authority. Also returns
+    /// whether that way has ended.
     pub(super) async fn credentials(&mut self) -> Result<(Credentials, bool)> {
         let name = format!("{}-credentials", self.name);
         let live = self.observed.secrets.get(&name).cloned();

@@ -69,8 +69,8 @@ impl Run<'_> {
     }
 
     async fn apply_budgets(&self) -> Result<()> {
-        // Kubernetes takes `maxUnavailable` from the StatefulSets whose pods exist, so a missing pod would allow another to
-        // go. A core that isn't added yet counts from when it is ready, which is before it gets data.
+        // Kubernetes takes `maxUnavailable` from the StatefulSets whose pods exist, so a missing pod would allow
+        // another to go. A core that isn't added yet counts from when it is ready, which is before it gets data.
         let counts = |core: &&Node| match core.phase {
             Phase::Joining => core.id <= self.state.founders || self.is_ready(core),
             phase => phase != Phase::Stopping,
@@ -118,7 +118,8 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Gives a node's StatefulSet the present template, which its next pod gets. Returns whether Kubernetes knows of it.
+    /// Gives a node's StatefulSet the present template, which its next pod gets. Returns whether Kubernetes knows of
+    /// it.
     pub(super) async fn apply_set(&self, pods: &Pods, node: &Node) -> Result<bool> {
         let name = node.object_name(&self.name);
         let Some(template) = pods.template(&self.state, node) else { return Ok(false) };

@@ -16,8 +16,8 @@ pub(super) fn locations(replicas: u32, zones: &[String], storage: Option<&Storag
     (0..replicas as usize).map(location).collect()
 }
 
-/// Corrects the locations of founders that no machine takes, as after a mistake in a zone. New cores can't replace them,
-/// because the cluster doesn't exist without them.
+/// Corrects the locations of founders that no machine takes, as after a mistake in a zone. New cores can't replace
+/// them, because the cluster doesn't exist without them.
 pub(super) fn relocate_founders(state: &mut State, wanted: &[Location], is_unscheduled: impl Fn(&Node) -> bool) {
     if state.group(None).any(|core| core.phase == Phase::Member) {
         return;

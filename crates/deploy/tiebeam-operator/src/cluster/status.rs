@@ -89,8 +89,8 @@ pub(super) fn meta_leader(health: &ClusterHealth) -> Option<u64> {
     health.groups.iter().find(|group| group.name == "meta")?.leader
 }
 
-/// Returns the worst problem of nodes and replicas. Warnings about load are left to alerts: their figures change all the
-/// time, and each change would be a write.
+/// Returns the worst problem of nodes and replicas. Warnings about load are left to alerts: their figures change all
+/// the time, and each change would be a write.
 fn unhealthy(health: &ClusterHealth) -> Option<Pending> {
     let counts = |kind: ProblemKind| kind.is_critical() || kind == ProblemKind::UnderReplicated;
     let worst = health.problems.iter().find(|problem| counts(problem.kind))?;

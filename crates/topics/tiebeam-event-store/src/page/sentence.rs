@@ -11,8 +11,8 @@ const SUBJECTS_MAX: usize = 3;
 /// The maximum number of characters of a field in a sentence.
 const FIELD_CHARS_MAX: usize = 500;
 
-/// The sentence for each kind. `{NAME}` is a field of the data, `{node}` the node that recorded the event, and `{s}` and
-/// `{was}` agree with the number of subjects. A part in brackets is left out if one of its fields is missing.
+/// The sentence for each kind. `{NAME}` is a field of the data, `{node}` the node that recorded the event, and `{s}`
+/// and `{was}` agree with the number of subjects. A part in brackets is left out if one of its fields is missing.
 const TEMPLATES: &[(&str, &str)] = &[
     ("node.started", "{node} started[ in version {version}]"),
     ("node.joined", "{node} joined the cluster"),

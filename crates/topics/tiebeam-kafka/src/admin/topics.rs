@@ -24,7 +24,8 @@ use crate::internal::check_not_internal;
 /// How long a partition may take to delete records.
 const DELETE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// How long a deletion waits for a backup before its client has to ask again. Later requests of the connection wait too.
+/// How long a deletion waits for a backup before its client has to ask again. Later requests of the connection wait
+/// too.
 const BACKUP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How many topics of a request are deleted at a time. Each deletion waits for the caches of all clients.

@@ -5,8 +5,8 @@
 //!              └───────refused parts, and what the client may not see───────┘
 //! ```
 //!
-//! Each request has one rule, which asks for the same rights and answers with the same codes as Kafka. A request without
-//! a rule ends the connection, unless the client may do everything.
+//! Each request has one rule, which asks for the same rights and answers with the same codes as Kafka. A request
+//! without a rule ends the connection, unless the client may do everything.
 
 mod admin;
 mod check;

@@ -30,8 +30,8 @@ pub(super) struct TopicList {
     offline: Partitions,
 }
 
-/// The topics for one heartbeat. As in Kafka, the patterns of a group match what the member may describe whose heartbeat
-/// looks them up.
+/// The topics for one heartbeat. As in Kafka, the patterns of a group match what the member may describe whose
+/// heartbeat looks them up.
 pub(super) struct VisibleTopics<'a> {
     pub(super) list: &'a TopicList,
     pub(super) permissions: &'a Permissions,

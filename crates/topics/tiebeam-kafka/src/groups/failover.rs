@@ -1,7 +1,8 @@
 //! Lets groups outlive their coordinator: loads a group for its first request, and stores it before each answer.
 //!
 //! Brokers choose the coordinator by the brokers that they can reach, so two may take themselves for it. The keys of
-//! the group decide. A broker asks them before it refuses a member or accepts its offsets, and learns it from each write.
+//! the group decide. A broker asks them before it refuses a member or accepts its offsets, and learns it from each
+//! write.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -33,7 +33,8 @@ pub(super) struct Parameters {
     offset: usize,
     limit: Option<isize>,
     format: Option<String>,
-    /// Schemas are always compared without their layout, reasons are always given, and ids are the same in all subjects.
+    /// Schemas are always compared without their layout, reasons are always given, and ids are the same in all
+    /// subjects.
     #[serde(rename = "normalize")]
     _normalize: Option<Flag>,
     #[serde(rename = "verbose")]
@@ -65,7 +66,8 @@ impl Parameters {
         if is_deleted { self.deleted.0 || self.deleted_only.0 } else { !self.deleted_only.0 }
     }
 
-    /// Returns whether `subject` has the prefix. That may begin with all contexts or the default one, the only one here.
+    /// Returns whether `subject` has the prefix. That may begin with all contexts or the default one, the only one
+    /// here.
     pub(super) fn selects(&self, subject: &str) -> bool {
         let prefix = self.subject_prefix.as_str();
         subject.starts_with(prefix.strip_prefix(":*:").or_else(|| prefix.strip_prefix(":.:")).unwrap_or(prefix))

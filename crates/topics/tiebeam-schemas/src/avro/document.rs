@@ -19,7 +19,8 @@ pub(super) const DEFAULT: &str = "tiebeam.default";
 /// The attribute that holds a type's aliases. The parser would copy the whole type for each of them.
 pub(super) const ALIASES: &str = "tiebeam.aliases";
 
-/// Stands for a hyphen in a namespace. The parser refuses one, but Avro for Java long took it, so schemas in use have it.
+/// Stands for a hyphen in a namespace. The parser refuses one, but Avro for Java long took it, so schemas in use have
+/// it.
 pub(super) const HYPHEN: &str = "_tiebeam_hyphen_";
 
 const PRIMITIVES: [&str; 8] = ["null", "boolean", "int", "long", "float", "double", "bytes", "string"];
@@ -42,7 +43,8 @@ impl Document {
         Ok(Self { json, ..document })
     }
 
-    /// Unlike Avro's parsing canonical form, this keeps defaults, docs and logical types, whose change is a new version.
+    /// Unlike Avro's parsing canonical form, this keeps defaults, docs and logical types, whose change is a new
+    /// version.
     pub(super) fn canonical(&self) -> String {
         self.json.to_string()
     }

@@ -156,7 +156,8 @@ impl<'a> Encoder<'a> {
         Err(at.mismatch("fits no type of its union"))
     }
 
-    /// Writes the branch that an object names, or the only one that takes it. A guess could turn one event into another.
+    /// Writes the branch that an object names, or the only one that takes it. A guess could turn one event into
+    /// another.
     fn only_branch(&mut self, branches: &'a [Type], value: &Value, at: Position<'a>) -> Result<(), Mismatch> {
         if let Some((index, inner)) = self.named_branch(branches, value) {
             self.size(index);

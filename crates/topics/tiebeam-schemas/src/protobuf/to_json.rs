@@ -11,7 +11,8 @@ use crate::error::Mismatch;
 /// The longest JSON of a message, in bytes. Default values make it much longer than the message.
 const JSON_BYTES_MAX: usize = 16 * 1024 * 1024;
 
-/// The deepest nesting of objects. Each `Any` is decoded on its own, so the decoder's limit doesn't bound the recursion.
+/// The deepest nesting of objects. Each `Any` is decoded on its own, so the decoder's limit doesn't bound the
+/// recursion.
 const OBJECT_DEPTH_MAX: usize = 64;
 
 const OPTIONS: SerializeOptions =

@@ -34,7 +34,8 @@ impl Topics {
         Ok(())
     }
 
-    /// Refuses to delete files, and the results or unfinished jobs of models. The catalog protects the other internal topics.
+    /// Refuses to delete files, and the results or unfinished jobs of models. The catalog protects the other internal
+    /// topics.
     pub(super) async fn check_may_delete(&self, topic: &str) -> Result<(), TopicError> {
         let reason = match self.foreign_topic(topic) {
             Some(InternalTopic::ModelResults) => "it holds the results of jobs; hint: lower its retention.ms",

@@ -84,8 +84,8 @@ impl Topics {
         self.propose(partition, append(batch), timeout).await
     }
 
-    /// Returns how many of the first `batches` [`Topics::append_all`] takes at once: those that continue the sequence of
-    /// one producer or have none, up to [`APPEND_BYTES_MAX`](crate::partition::APPEND_BYTES_MAX). Before cluster
+    /// Returns how many of the first `batches` [`Topics::append_all`] takes at once: those that continue the sequence
+    /// of one producer or have none, up to [`APPEND_BYTES_MAX`](crate::partition::APPEND_BYTES_MAX). Before cluster
     /// version 3 it takes only one.
     ///
     /// # Errors

@@ -39,8 +39,8 @@ impl Topics {
         decode_reply(&answer.map_err(|error| error.to_string())?).map_err(|error| error.to_string())
     }
 
-    /// As [`Topics::produce`], for several appends in one request, which the leader stores in their order. It sends none
-    /// of them again. Needs cluster version 4.
+    /// As [`Topics::produce`], for several appends in one request, which the leader stores in their order. It sends
+    /// none of them again. Needs cluster version 4.
     ///
     /// Returns the replies to the first ones. The others were not appended.
     ///
@@ -72,10 +72,12 @@ impl Topics {
         let _ = self.inner.local.set(LocalReplicas::of(server));
     }
 
-    /// Appends batches as [`Topics::produce`] does, if this node leads the partition, and calls `on_appended` as soon as
-    /// they are in its log. With `in_term`, the term that an earlier call has got, they are stored only after its batches.
+    /// Appends batches as [`Topics::produce`] does, if this node leads the partition, and calls `on_appended` as soon
+    /// as they are in its log. With `in_term`, the term that an earlier call has got, they are stored only after its
+    /// batches.
     ///
-    /// Returns `None` if there is no answer, and then the batches may be stored. It tries only once, and has no timeout.
+    /// Returns `None` if there is no answer, and then the batches may be stored. It tries only once, and has no
+    /// timeout.
     pub async fn produce_locally(
         &self,
         partition: &PartitionMeta,

@@ -7,8 +7,8 @@ use crate::catalog::{CatalogError, Mode, NewTopic, TopicAdmin, TopicEntry, Topic
 use crate::settings::{SettingChanges, TopicConfig, TopicSettings};
 
 impl Topics {
-    /// Creates a topic with `settings`, which override `topic.retention`. If the topic exists with these values, nothing
-    /// changes.
+    /// Creates a topic with `settings`, which override `topic.retention`. If the topic exists with these values,
+    /// nothing changes.
     ///
     /// # Errors
     /// [`TopicError`]; [`TopicError::Setting`] if a setting can't take effect.

@@ -238,8 +238,8 @@ impl FetchClient {
         }
     }
 
-    /// As [`FetchClient::fetch_encoded`], but returns every batch, also one without records. Transactions that were open
-    /// at the moment of `contents` have no records either, even if they are committed now.
+    /// As [`FetchClient::fetch_encoded`], but returns every batch, also one without records. Transactions that were
+    /// open at the moment of `contents` have no records either, even if they are committed now.
     ///
     /// # Errors
     /// As [`FetchClient::fetch`].

@@ -1,8 +1,8 @@
 //! Decides which batches the log writes to a file that becomes a segment, so that they are written once.
 //!
-//! Such a file costs a sync of its own for each write, and ends the segment before it. So it pays only for a run of large
-//! batches. Each batch adds its size to a surplus and takes [`LARGE_BYTES`] from it. A run begins at a surplus of 4 MiB
-//! and lasts while there is any; a few small batches don't end it.
+//! Such a file costs a sync of its own for each write, and ends the segment before it. So it pays only for a run of
+//! large batches. Each batch adds its size to a surplus and takes [`LARGE_BYTES`] from it. A run begins at a surplus of
+//! 4 MiB and lasts while there is any; a few small batches don't end it.
 
 use std::time::Duration;
 
@@ -68,8 +68,8 @@ impl BlobPolicy {
 mod tests {
     use super::*;
 
-    /// Returns for batches of `sizes` kB that come `pause` apart: `B` if one begins a file, `b` if it continues one, and
-    /// `.` if it stays in the log.
+    /// Returns for batches of `sizes` kB that come `pause` apart: `B` if one begins a file, `b` if it continues one,
+    /// and `.` if it stays in the log.
     fn decide(sizes: &[usize], pause: Duration, segment_bytes_max: u64) -> String {
         let mut policy = BlobPolicy::default();
         let mut now = tiebeam_world::now();

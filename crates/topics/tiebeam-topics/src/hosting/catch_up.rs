@@ -1,7 +1,7 @@
 //! Stores the batches that a replica copies from its leader before it installs a snapshot.
 //!
-//! The leader may have compacted a record away that deletes a key. A replica that was restored from an older copy of its
-//! disk still has that key's value, and would keep it for ever. So compacted batches never follow a replica's own
+//! The leader may have compacted a record away that deletes a key. A replica that was restored from an older copy of
+//! its disk still has that key's value, and would keep it for ever. So compacted batches never follow a replica's own
 //! segments: it first replaces these by copies, one by one.
 
 use std::io;
@@ -20,7 +20,8 @@ pub(super) struct Fetched {
     pub(super) batches: Vec<StoredBatch>,
 }
 
-/// The progress of one replica. It outlives an attempt, since that may end in the middle of a segment. All methods block.
+/// The progress of one replica. It outlives an attempt, since that may end in the middle of a segment. All methods
+/// block.
 #[derive(Debug)]
 pub(super) struct CatchUp {
     segments: Arc<Segments>,
@@ -71,8 +72,8 @@ impl CatchUp {
         }
     }
 
-    /// Replaces the own segments if they aren't compacted up to the snapshot's compaction point. They may have records of
-    /// aborted transactions that the snapshot has forgotten.
+    /// Replaces the own segments if they aren't compacted up to the snapshot's compaction point. They may have records
+    /// of aborted transactions that the snapshot has forgotten.
     pub(super) fn replace_if_outdated(&mut self, start: Offset, compaction_point: Offset) {
         self.is_replacing |= self.segments.first_outdated(self.copied_to.max(start), compaction_point).is_some();
     }

@@ -43,7 +43,8 @@ pub(super) struct Mover {
     pub(super) tail: Arc<Mutex<Tail>>,
     /// Fetches batches from other nodes.
     pub(super) copier: Copier,
-    /// The progress of the copy from the leader. Locked during each step, so that own batches never count as copied ones.
+    /// The progress of the copy from the leader. Locked during each step, so that own batches never count as copied
+    /// ones.
     pub(super) catch_up: Arc<Mutex<CatchUp>>,
     pub(super) settings: SharedSettings,
     pub(super) blobs: Mutex<Blobs>,

@@ -160,7 +160,8 @@ impl IdleCommit {
 }
 
 /// The command that appends `batch`. Needs cluster version 3 if the batch is compressed, exceeds
-/// [`BATCH_BYTES_MAX`](crate::batch::BATCH_BYTES_MAX), or has a record with more than 256 headers. Answered by [`AppendReply`].
+/// [`BATCH_BYTES_MAX`](crate::batch::BATCH_BYTES_MAX), or has a record with more than 256 headers. Answered by
+/// [`AppendReply`].
 #[must_use]
 pub fn append(batch: &RecordBatch) -> Bytes {
     append_all(&[batch])

@@ -1,7 +1,7 @@
 //! The offset before which every replica had compacted its segments at some moment.
 //!
-//! Tombstones and aborted transactions are forgotten only before this point. Segments that aren't compacted up to it, such
-//! as those on an older copy of a disk, may have records that no other replica knows to be deleted.
+//! Tombstones and aborted transactions are forgotten only before this point. Segments that aren't compacted up to it,
+//! such as those on an older copy of a disk, may have records that no other replica knows to be deleted.
 
 use bytes::Bytes;
 use tiebeam_wire::codec;

@@ -111,8 +111,8 @@ impl Consumers {
         CommitReply::Committed
     }
 
-    /// Marks a consumer as idle if it has read all `kept` records. So the mark always precedes the consumer's next record
-    /// in the log, and every replica that has this record has the mark.
+    /// Marks a consumer as idle if it has read all `kept` records. So the mark always precedes the consumer's next
+    /// record in the log, and every replica that has this record has the mark.
     pub(super) fn commit_idle(&mut self, commit: IdleCommit, kept: Range<Offset>) -> CommitReply {
         let IdleCommit { consumer, offset, state } = commit;
         if let Some(reason) = self.invalid_state_reason(&consumer, &state) {

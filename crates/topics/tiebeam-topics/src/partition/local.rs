@@ -72,8 +72,8 @@ impl Partition {
         self.segments_and_unmoved_bytes().map(|(segments, moved, _)| (segments, moved))
     }
 
-    /// As [`Self::segments`], with the size of the batches after those offsets. Both are read under one lock, so a batch
-    /// that moves meanwhile is in exactly one of them.
+    /// As [`Self::segments`], with the size of the batches after those offsets. Both are read under one lock, so a
+    /// batch that moves meanwhile is in exactly one of them.
     pub(super) fn segments_and_unmoved_bytes(&self) -> Option<(Arc<Segments>, Range<Offset>, u64)> {
         let segments = self.local.segments.clone().filter(|_| self.uses_segments())?;
         let tail = lock(&self.local.tail);

@@ -1,8 +1,8 @@
-//! The commands and queries of producers whose ids are the same in all partitions, as Kafka's are. They all need cluster
-//! version 3.
+//! The commands and queries of producers whose ids are the same in all partitions, as Kafka's are. They all need
+//! cluster version 3.
 //!
-//! `[12][transaction u64 be][first sequence u8][batch][batch]..` appends batches, or the marker that ends a transaction.
-//! `[13][body]` is an [`OffsetCommand`].
+//! `[12][transaction u64 be][first sequence u8][batch][batch]..` appends batches, or the marker that ends a
+//! transaction. `[13][body]` is an [`OffsetCommand`].
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use serde::{Deserialize, Serialize};

@@ -132,7 +132,8 @@ impl Queues {
         }
     }
 
-    /// Stores a definition unless a newer one is here. A queue that is new, or replaces a deleted one, begins at `next`.
+    /// Stores a definition unless a newer one is here. A queue that is new, or replaces a deleted one, begins at
+    /// `next`.
     fn adopt(&mut self, name: String, definition: Definition, next: Offset) -> QueueReply {
         let age = |of: &Definition| (of.created_ms, of.revision);
         match self.0.get_mut(&name) {

@@ -252,7 +252,8 @@ impl Worker {
         }
     }
 
-    /// Tells the callers that wait for it the offset of their record. Each receipt has the record's number in the batch.
+    /// Tells the callers that wait for it the offset of their record. Each receipt has the record's number in the
+    /// batch.
     fn send_receipts(
         &self,
         receipts: Vec<(u64, oneshot::Sender<Offset>)>,

@@ -1,7 +1,8 @@
 //! Creates, changes and deletes a queue.
 //!
 //! Partition 0 decides whether the queue exists, and its options. The others have copies, so that they work without it.
-//! A new queue is pending in partition 0 until all others have their copies, so an interrupted creation leaves no queue.
+//! A new queue is pending in partition 0 until all others have their copies, so an interrupted creation leaves no
+//! queue.
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -22,8 +23,8 @@ impl Queue {
     /// From cluster version 4 on, a new queue inherits the unfinished dead letters of a deleted one with its name.
     ///
     /// # Errors
-    /// [`QueueError`]; [`QueueError::Invalid`] for a topic in memory. After a timeout a new queue may not exist yet, and
-    /// changed options may apply only in some partitions. Calling this again does the rest.
+    /// [`QueueError`]; [`QueueError::Invalid`] for a topic in memory. After a timeout a new queue may not exist yet,
+    /// and changed options may apply only in some partitions. Calling this again does the rest.
     pub fn create(&self, options: QueueOptions) -> BoxFuture<'_, Result<(), QueueError>> {
         Box::pin(async move {
             tiebeam_world::consume_budget().await;

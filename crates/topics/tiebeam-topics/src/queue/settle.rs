@@ -97,8 +97,8 @@ impl Queue {
 
     /// Applies one outcome to up to [`JOBS_MAX`] jobs, with one command for each of their partitions.
     ///
-    /// A repetition succeeds and changes nothing, while it is among the last 2,048 takes and settlements of the queue in
-    /// that partition.
+    /// A repetition succeeds and changes nothing, while it is among the last 2,048 takes and settlements of the queue
+    /// in that partition.
     ///
     /// # Errors
     /// [`QueueError`]; [`QueueError::Stale`] if leases have ended.

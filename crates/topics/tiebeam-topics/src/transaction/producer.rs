@@ -230,8 +230,8 @@ impl Transaction<'_> {
         })
     }
 
-    /// Lets the commit move `group` to `cursor` in `topic`, usually to the [`next`](crate::Page::next) of the page whose
-    /// results this transaction has. The group must have no members, which would commit offsets of their own.
+    /// Lets the commit move `group` to `cursor` in `topic`, usually to the [`next`](crate::Page::next) of the page
+    /// whose results this transaction has. The group must have no members, which would commit offsets of their own.
     ///
     /// # Errors
     /// As [`Transaction::publish`].

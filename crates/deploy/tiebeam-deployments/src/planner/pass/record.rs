@@ -17,7 +17,8 @@ const PROPOSAL_PAUSE: Duration = Duration::from_secs(1);
 /// How long after the last failure the nodes are tried again.
 const FAILURES_EXPIRE_AFTER: Duration = Duration::from_secs(600);
 
-/// How long the other instances of a first version may still fail after one has recovered. Nodes pause between attempts.
+/// How long the other instances of a first version may still fail after one has recovered. Nodes pause between
+/// attempts.
 const RECOVERY_TIME: Duration = Duration::from_secs(60);
 
 /// How long after the end of an update a version that keeps crashing is still rolled back.
