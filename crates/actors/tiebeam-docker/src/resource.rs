@@ -57,7 +57,8 @@ impl VolumeSpec {
     /// Returns a permanent child with the id `volume/NAME`. Add it before the containers that use the volume.
     #[must_use]
     pub fn child(self) -> ChildSpec {
-        self.0.child(self.1)
+        let Self(volume, at_stop) = self;
+        volume.child(at_stop)
     }
 }
 

@@ -174,6 +174,8 @@ impl Guard {
         result
     }
 
+    /// Runs `work` once, after the bulkhead, the rate limiter and the breaker have admitted it, in this order. All
+    /// waits share the time that is `left`. The breaker learns only the outcome of the work itself.
     async fn attempt<T, E, F>(
         &self,
         left: impl Fn() -> Duration,

@@ -210,6 +210,8 @@ impl<T> Shared<T> {
         !matches!(self.overflow, Overflow::Block) && lock(&self.buffer).events.len() >= self.limit
     }
 
+    /// Buffers `event` without waiting. An event that the overflow policy drops counts as accepted. While events are
+    /// spilled the buffer counts as full, so that none overtakes them.
     fn try_push(&self, event: T) -> Result<(), Refused<T>> {
         let mut buffer = lock(&self.buffer);
         if buffer.is_closed {

@@ -183,8 +183,8 @@ impl PortConfig {
         Self { main_signal: Some(Signal::INT), ..self }
     }
 
-    /// Runs the program with these ids of a user, its group and its supplementary groups. The port starts only on Linux,
-    /// and this process needs the capabilities `CAP_SETUID`, `CAP_SETGID` and `CAP_KILL`, which root has.
+    /// Runs the program with these ids of a user, its group and its supplementary groups. The port starts only on
+    /// Linux, and this process needs the capabilities `CAP_SETUID`, `CAP_SETGID` and `CAP_KILL`, which root has.
     pub fn user(mut self, uid: u32, gid: u32, groups: Vec<u32>) -> Self {
         self.setup.user = Some(User { uid, gid, groups });
         self

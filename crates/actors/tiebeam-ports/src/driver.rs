@@ -160,7 +160,8 @@ impl Driver {
         let PortConfig { name, hang_timeout, .. } = &self.config;
         let blocked_for = self.output.deliveries.as_ref().and_then(Deliveries::blocked_for);
         let progress = self.output.calls.check(now(), *hang_timeout);
-        let is_deadlocked = blocked_for >= Some(*hang_timeout) && self.is_writing.load(Ordering::Relaxed);
+        let is_blocked_too_long = blocked_for.is_some_and(|blocked_for| blocked_for >= *hang_timeout);
+        let is_deadlocked = is_blocked_too_long && self.is_writing.load(Ordering::Relaxed);
         if is_deadlocked || (progress == Progress::Hung && blocked_for.is_some()) {
             return Err(ProgramFailure::Blocked { hang_timeout: *hang_timeout });
         }

@@ -139,8 +139,8 @@ impl ProcessGroup {
         status
     }
 
-    /// Kills the processes that a marked program has left behind, and returns whether there were any. Call it only after
-    /// the leader was reaped.
+    /// Kills the processes that a marked program has left behind, and returns whether there were any. Call it only
+    /// after the leader was reaped.
     pub(crate) async fn kill_descendants(&mut self) -> bool {
         let Some(mark) = self.mark.take() else { return false };
         kill_marked(mark..=mark).await

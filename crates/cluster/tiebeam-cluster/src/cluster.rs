@@ -285,7 +285,8 @@ impl Cluster {
         request::send(&self.node, to, service, body, timeout).await
     }
 
-    /// Connects to a node unless there is a connection. If this fails, a request that follows it was certainly not sent.
+    /// Connects to a node unless there is a connection. If this fails, a request that follows it was certainly not
+    /// sent.
     ///
     /// # Errors
     /// [`RequestError::Unreachable`] or [`RequestError::Overloaded`].
@@ -519,9 +520,9 @@ impl Cluster {
         Singletons::new(Arc::<Node>::clone(&self.node))
     }
 
-    /// Removes everything that the known incarnations of `node` registered in groups, names, presence and services, here at
-    /// once and on all nodes eventually. It also denies the node permanently, whatever [`Cluster::deny`] sets later.
-    /// Call this only if consensus has established that the node never returns: its id can't be used again.
+    /// Removes everything that the known incarnations of `node` registered in groups, names, presence and services,
+    /// here at once and on all nodes eventually. It also denies the node permanently, whatever [`Cluster::deny`] sets
+    /// later. Call this only if consensus has established that the node never returns: its id can't be used again.
     ///
     /// # Errors
     /// [`DenyListFull`]; the registrations are removed anyway.

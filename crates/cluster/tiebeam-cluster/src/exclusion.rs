@@ -47,8 +47,8 @@ impl Exclusion {
         match self {
             Self::Removed => "stop it; its host can return as a new node, with a new id and an empty directory",
             Self::SecondFounding => {
-                "stop it, set its data aside with `tiebeam storage repair`, and create the file NAME.no-founding beside \
-                 its certificate; writes that it took alone are only in that data"
+                "stop it, set its data aside with `tiebeam storage repair`, and create the file NAME.no-founding \
+                 beside its certificate; writes that it took alone are only in that data"
             }
             Self::ForeignData => "stop the cores of the unwanted cluster, and erase them with `tiebeam storage repair`",
             Self::FilesLost => {

@@ -191,8 +191,8 @@ impl Inspect {
         }
     }
 
-    /// Observes the actors of a node for a quarter of a second, and returns the first [`SUPERVISED_MAX`] children of its
-    /// supervisors, like [`System::supervised`](tiebeam_actor::System::supervised).
+    /// Observes the actors of a node for a quarter of a second, and returns the first [`SUPERVISED_MAX`] children of
+    /// its supervisors, like [`System::supervised`](tiebeam_actor::System::supervised).
     ///
     /// # Errors
     /// [`InspectError::Request`], also if the node's program is too old to know this request.

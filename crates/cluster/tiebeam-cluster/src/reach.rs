@@ -129,7 +129,7 @@ fn update_member(node: &Arc<Node>, id: NodeId, latest: Option<(Incarnation, &Nod
 /// Removes all members that are reachable only through cores, because this node leaves.
 pub(crate) fn clear(node: &Node) {
     let through_cores = std::mem::take(&mut node.view().through_cores);
-    through_cores.into_keys().for_each(|of| node.publish_reachability(of));
+    through_cores.into_keys().for_each(|peer| node.publish_reachability(peer));
 }
 
 #[cfg(test)]

@@ -14,8 +14,8 @@
 //! # }
 //! ```
 //!
-//! **Delivery.** A function runs at most once for each call. [`RpcError::may_have_been_done`] returns whether it may have
-//! run. Calls may overtake each other. When the timeout expires or the caller drops its future, the function is
+//! **Delivery.** A function runs at most once for each call. [`RpcError::may_have_been_done`] returns whether it may
+//! have run. Calls may overtake each other. When the timeout expires or the caller drops its future, the function is
 //! cancelled at its next await point.
 //!
 //! **Safety.** Only functions that [`Rpc::offer`] has registered can be called, and only by core and edge nodes. A

@@ -102,6 +102,8 @@ impl Candidate {
         })
     }
 
+    /// Checks the peer's certificate and exchanges the hellos: the acceptor sends its own only after it has read a
+    /// valid one. The stream is left in `streams`, so that it outlives a refusal.
     async fn exchange(
         local: &LocalNode,
         handshake_config: &HandshakeConfig,

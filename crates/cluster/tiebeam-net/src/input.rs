@@ -113,7 +113,7 @@ pub fn text(bytes: &[u8]) -> Result<String, TextError> {
         _ => utf8(bytes)?,
     };
     if let Some(at) = text.find('\0') {
-        return Err(TextError::Zero { line: position(&text[..at]).0 });
+        return Err(TextError::Zero { line: line_after(&text[..at]) });
     }
     let text = text.strip_prefix(BYTE_ORDER_MARK).unwrap_or(&text);
     Ok(text.replace("\r\n", "\n").replace('\r', "\n"))
@@ -122,8 +122,8 @@ pub fn text(bytes: &[u8]) -> Result<String, TextError> {
 fn utf8(bytes: &[u8]) -> Result<String, TextError> {
     std::str::from_utf8(bytes).map(str::to_owned).map_err(|error| {
         let before = String::from_utf8_lossy(&bytes[..error.valid_up_to()]);
-        if before.contains('\0') {
-            return TextError::Zero { line: position(&before[..before.find('\0').unwrap_or(0)]).0 };
+        if let Some(at) = before.find('\0') {
+            return TextError::Zero { line: line_after(&before[..at]) };
         }
         let (line, column) = position(&before);
         TextError::NotUtf8 { line, column }
@@ -134,9 +134,14 @@ fn utf16(bytes: &[u8], unit: impl Fn([u8; 2]) -> u16) -> Result<String, TextErro
     let (pairs, rest) = bytes.as_chunks::<2>();
     let mut text = String::with_capacity(pairs.len());
     for decoded in char::decode_utf16(pairs.iter().map(|pair| unit(*pair))) {
-        text.push(decoded.map_err(|_| TextError::NotUtf16 { line: position(&text).0 })?);
+        text.push(decoded.map_err(|_| TextError::NotUtf16 { line: line_after(&text) })?);
     }
-    if rest.is_empty() { Ok(text) } else { Err(TextError::NotUtf16 { line: position(&text).0 }) }
+    if rest.is_empty() { Ok(text) } else { Err(TextError::NotUtf16 { line: line_after(&text) }) }
+}
+
+fn line_after(before: &str) -> usize {
+    let (line, _) = position(before);
+    line
 }
 
 /// Returns the line and column after `before`, both from 1.

@@ -25,8 +25,8 @@
 //! certificates. The fifth wrong secret spends a token.
 //!
 //! A [`ClusterToken`] admits many nodes. It uses the protocol `tiebeam-join/2`, with the same request. The server asks
-//! its [`Admissions`] for the identity, and responds with a denial, or with the same parts as above and, for a core, the
-//! authority's key. A node repeats its request with the same key until it has a response.
+//! its [`Admissions`] for the identity, and responds with a denial, or with the same parts as above and, for a core,
+//! the authority's key. A node repeats its request with the same key until it has a response.
 //!
 //! Limits: requests of 2,048 bytes, responses of 1 MiB, 5 s, 32 new nodes at once, one stream each.
 //!

@@ -211,6 +211,7 @@ impl Topic {
         Ok(self.events()?.watch.notify(watcher, event))
     }
 
+    /// Stores `meta` in the entry of `key` and `pid`. `check` is told whether that entry exists, and may refuse.
     fn put<M: Serialize>(
         &self,
         key: &str,
@@ -335,12 +336,12 @@ fn to_entry(((key, pid), meta): (&(String, Pid), &Bytes)) -> PresenceEntry {
 }
 
 fn event(change: ChangeOf<PresenceSchema>) -> PresenceEvent {
-    let at = change.key;
-    let of = |meta: &Bytes| to_entry((&at, meta));
+    let key = change.key;
+    let entry = |meta: &Bytes| to_entry((&key, meta));
     match (&change.before, &change.after) {
-        (Some(before), Some(after)) => PresenceEvent::Updated { before: of(before), after: of(after) },
-        (Some(before), None) => PresenceEvent::Left(of(before)),
-        (None, after) => PresenceEvent::Joined(of(after.as_ref().unwrap_or(&Bytes::new()))),
+        (Some(before), Some(after)) => PresenceEvent::Updated { before: entry(before), after: entry(after) },
+        (Some(before), None) => PresenceEvent::Left(entry(before)),
+        (None, after) => PresenceEvent::Joined(entry(after.as_ref().unwrap_or(&Bytes::new()))),
     }
 }
 

@@ -319,6 +319,8 @@ struct SubscriptionSink {
 }
 
 impl Subscriptions {
+    /// Adds a subscription, which ends with `actor` if one is given, and returns its id. The first one of a topic makes
+    /// this node a member of the topic's group.
     fn subscribe(
         &self,
         node: &Arc<dyn PubSubContext>,
@@ -363,7 +365,8 @@ impl Subscriptions {
         }
         if is_empty {
             by_name.remove(topic);
-            node.groups().withdraw(node, &membership(node, topic).1);
+            let (_, key) = membership(node, topic);
+            node.groups().withdraw(node, &key);
         }
     }
 

@@ -455,7 +455,8 @@ impl<S: RegistrySchema> ReplicatedRegistry<S> {
     /// Removes this node's entry with a key. Returns whether there was one.
     pub fn withdraw(&self, node: &S::Node, key: &S::Key) -> bool {
         let (now, wall_ms) = clocks();
-        self.apply_and_wake(node, |state| state.withdraw(now, wall_ms, key)).0
+        let (has_withdrawn, _losses) = self.apply_and_wake(node, |state| state.withdraw(now, wall_ms, key));
+        has_withdrawn
     }
 
     /// Removes all entries of this node, and refuses new ones.

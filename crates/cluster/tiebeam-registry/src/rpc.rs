@@ -399,6 +399,7 @@ pub fn start(node: &Arc<dyn RpcContext>) {
     node.serve(Service::RPC, Arc::new(serve));
 }
 
+/// Runs the requested function and returns its result. A cast is only started, and returns no bytes.
 async fn run(node: &Arc<dyn RpcContext>, caller: PeerIdentity, request: Request) -> Result<Bytes, Refusal> {
     let functions = node.functions();
     let entry = read_lock(&functions.by_name).get(&*request.function).cloned();

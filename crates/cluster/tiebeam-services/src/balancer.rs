@@ -188,14 +188,14 @@ impl Balancer {
 
     /// Returns the counters of each instance.
     pub(crate) fn snapshot(&mut self, now: Instant) -> Vec<InstanceSnapshot> {
-        let of = |(name, known): (&InstanceName, &mut InstanceState)| InstanceSnapshot {
-            id: name.0.clone(),
-            node: name.1.node,
+        let snapshot = |((id, holder), known): (&InstanceName, &mut InstanceState)| InstanceSnapshot {
+            id: id.clone(),
+            node: holder.node,
             in_flight: known.in_flight,
             breaker: known.breaker.state(now),
             calls: known.breaker.snapshot(),
         };
-        self.instances.iter_mut().map(of).collect()
+        self.instances.iter_mut().map(snapshot).collect()
     }
 
     /// Returns how many calls to an instance are running.
@@ -250,6 +250,7 @@ impl Balancer {
         waits.map(|refused| refused.retry_in).min()
     }
 
+    /// Returns the element of `usable` that the policy selects. Those are indices of `candidates`, and at least one.
     fn choose(&mut self, candidates: &[Candidate], usable: &[usize], request: &PickRequest<'_>) -> usize {
         let count = usable.len();
         // Begin at a random position, so that clients don't all select the same of several equal instances.

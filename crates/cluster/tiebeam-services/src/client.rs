@@ -17,7 +17,7 @@ use crate::balancer::{
 use crate::call_metrics::CallMetrics;
 use crate::context::ServicesContext;
 use crate::health::Condition;
-use crate::instance::{Instance, SharedDetails, instance};
+use crate::instance::{Instance, NO_ACTOR_SERIAL, SharedDetails, instance};
 
 /// Calls a service whose instances are actors of type `A`. Clones share their state: running calls, breakers and the
 /// retry budget.
@@ -45,7 +45,7 @@ struct State {
 /// The instances as of this version of the registry.
 #[derive(Default)]
 struct CachedInstances {
-    serial: Option<u64>,
+    version: Option<u64>,
     candidates: Arc<[Candidate]>,
     details: Arc<[SharedDetails]>,
 }
@@ -176,6 +176,8 @@ impl<A: Actor> ServiceClient<A> {
         answer
     }
 
+    /// Calls one instance after another, each at most once, until one answers or the policy, the retry budget or the
+    /// `timeout` ends the attempts. The error is that of the last instance called, if there was one.
     async fn try_instances<M, Mode>(&self, key: &[u8], message: M, timeout: Duration) -> Result<A::Answer, ServiceError>
     where
         A: Dispatch<M, Mode>,
@@ -251,8 +253,10 @@ impl<A: Actor> ServiceClient<A> {
     /// # Errors
     /// [`ServiceError::NoInstance`] or [`ServiceError::Broken`].
     pub fn choose_another(&self, key: &[u8], tried: &[Instance]) -> Result<SelectedInstance, ServiceError> {
-        let name = |of: &Instance| {
-            (of.id.clone(), of.actor.unwrap_or(Pid { node: of.node, incarnation: of.incarnation, serial: 0 }))
+        let name = |instance: &Instance| {
+            let node_as_holder =
+                Pid { node: instance.node, incarnation: instance.incarnation, serial: NO_ACTOR_SERIAL };
+            (instance.id.clone(), instance.actor.unwrap_or(node_as_holder))
         };
         Inner::choose(&self.inner, key, &tried.iter().map(name).collect(), CandidateFilter::All)
     }
@@ -342,30 +346,33 @@ impl Inner {
         let me = self.node.me().node;
         let zone = self.node.zone();
         let update = self.node.services().read(|registry| {
-            let serial = registry.entries.version();
-            (cached.serial != Some(serial)).then(|| {
+            let version = registry.entries.version();
+            (cached.version != Some(version)).then(|| {
                 let service = self.service.to_string();
                 let entries =
                     registry.entries.of_topic(&service).map(|(name, details)| (name.clone(), details.clone()));
-                (serial, entries.collect::<Vec<_>>())
+                (version, entries.collect::<Vec<_>>())
             })
         });
-        let Some((serial, entries)) = update else { return };
+        let Some((version, entries)) = update else { return };
 
-        let candidate = |(name, details): &(InstanceName, SharedDetails)| Candidate {
-            name: name.clone(),
-            proximity: match &details.0.zone {
-                _ if name.1.node == me => Proximity::Node,
-                other if !other.is_empty() && other == zone => Proximity::Zone,
-                _ => Proximity::Cluster,
-            },
-            weight: details.0.weight,
-            is_passing: details.0.health.condition == Condition::Passing,
+        let candidate = |(name, SharedDetails(details)): &(InstanceName, SharedDetails)| {
+            let (_, holder) = name;
+            Candidate {
+                name: name.clone(),
+                proximity: match &details.zone {
+                    _ if holder.node == me => Proximity::Node,
+                    other if !other.is_empty() && other == zone => Proximity::Zone,
+                    _ => Proximity::Cluster,
+                },
+                weight: details.weight,
+                is_passing: details.health.condition == Condition::Passing,
+            }
         };
 
         let candidates = entries.iter().map(candidate).collect();
         let details = entries.into_iter().map(|(_, details)| details).collect();
-        *cached = CachedInstances { serial: Some(serial), candidates, details };
+        *cached = CachedInstances { version: Some(version), candidates, details };
     }
 }
 
@@ -377,7 +384,7 @@ impl CachedInstances {
 
 const fn is_actor(candidate: &Candidate) -> bool {
     let (_, holder) = &candidate.name;
-    holder.serial != 0
+    holder.serial != NO_ACTOR_SERIAL
 }
 
 impl SelectedInstance {

@@ -193,6 +193,9 @@ pub enum WhenCutOff {
     Stop,
 }
 
+/// The serial in the pid of a holder that is a node, and not an actor.
+pub(crate) const NO_ACTOR_SERIAL: u64 = 0;
+
 /// Identifies an instance. The order of fields is part of the wire format. `holder` is the instance's actor, or has
 /// serial 0 and names its node.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -227,7 +230,7 @@ pub(crate) fn instance(service: &Arc<str>, (id, holder): &InstanceName, details:
         id: id.clone(),
         node: holder.node,
         incarnation: holder.incarnation,
-        actor: Some(*holder).filter(|holder| holder.serial != 0),
+        actor: Some(*holder).filter(|holder| holder.serial != NO_ACTOR_SERIAL),
         details: Arc::clone(&details.0),
     }
 }

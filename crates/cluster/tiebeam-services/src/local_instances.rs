@@ -16,8 +16,8 @@ use crate::check::Check;
 use crate::context::ServicesContext;
 use crate::health::{self, CheckResult, CheckState, Condition, Health};
 use crate::instance::{
-    CHECKS_MAX, Details, INSTANCES_MAX, InstanceKey, InstanceSpec, METADATA_BYTES_MAX, RegisterError, SharedDetails,
-    WhenCutOff,
+    CHECKS_MAX, Details, INSTANCES_MAX, InstanceKey, InstanceSpec, METADATA_BYTES_MAX, NO_ACTOR_SERIAL, RegisterError,
+    SharedDetails, WhenCutOff,
 };
 
 /// The maximum size of a version or zone in bytes.
@@ -106,6 +106,8 @@ impl LocalInstances {
         self.put(node, spec, Lifetime::Guard, Some(serial))
     }
 
+    /// Registers an instance, starts its checks, and returns the serial of the registration. `former` is the serial of
+    /// the registration that a guard replaces.
     fn put(
         &self,
         node: &Arc<dyn ServicesContext>,
@@ -120,7 +122,7 @@ impl LocalInstances {
             }
             Lifetime::Actor(pid) => pid,
             Lifetime::Guard | Lifetime::Ttl(_) => {
-                Pid { node: node.me().node, incarnation: node.me().incarnation, serial: 0 }
+                Pid { node: node.me().node, incarnation: node.me().incarnation, serial: NO_ACTOR_SERIAL }
             }
         };
 

@@ -219,13 +219,13 @@ impl fmt::Debug for ServiceEvents {
 fn event(change: ChangeOf<ServicesSchema>) -> ServiceEvent {
     let service = Arc::from(change.topic);
     let entry = change.key;
-    let of = |details: &SharedDetails| instance(&service, &entry, details);
+    let to_instance = |details: &SharedDetails| instance(&service, &entry, details);
     match (&change.before, &change.after) {
-        (Some(before), Some(after)) => ServiceEvent::Changed { before: of(before), after: of(after) },
-        (None, Some(after)) => ServiceEvent::Added(of(after)),
+        (Some(before), Some(after)) => ServiceEvent::Changed { before: to_instance(before), after: to_instance(after) },
+        (None, Some(after)) => ServiceEvent::Added(to_instance(after)),
         // A change always has a value before it or after it.
         (before, None) => {
-            ServiceEvent::Removed(before.as_ref().map(&of).expect("a change has a value before it or after it"))
+            ServiceEvent::Removed(to_instance(before.as_ref().expect("a change has a value before it or after it")))
         }
     }
 }

@@ -189,7 +189,8 @@ impl Replica {
                 Output::Changed { change, .. } => {
                     has_changed = true;
                     if let Some(after) = change.after {
-                        // The clock counts timestamps that are too far ahead, but doesn't follow them.
+                        // The error needs no handling: the clock ignores a timestamp that is too far ahead, and
+                        // records that in its count of refusals.
                         let _ = state.clock.observe(wall_ms(), after.timestamp);
                     }
                 }

@@ -47,8 +47,8 @@ pub enum Command<'a> {
     RevokeLeases(Vec<LeaseId>),
     /// Forgets the history of changes up to a revision.
     Compact(Revision),
-    /// Continues after changes may have been lost: skips the revisions and the ids of sessions and leases that those may
-    /// have used, and forgets the history. From cluster version 3 on.
+    /// Continues after changes may have been lost: skips the revisions and the ids of sessions and leases that those
+    /// may have used, and forgets the history. From cluster version 3 on.
     SkipRevisions,
 }
 

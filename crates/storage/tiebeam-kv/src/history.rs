@@ -8,7 +8,8 @@ use serde::{Deserialize, Serialize};
 use tiebeam_kv_client::{Change, Changes, Keys, Revision};
 use tiebeam_wire::codec;
 
-/// The changes of revisions that are consecutive, except where an epoch begins. The last one is the store's current revision.
+/// The changes of revisions that are consecutive, except where an epoch begins. The last one is the store's current
+/// revision.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct History {
     recent: VecDeque<Arc<Changes>>,
@@ -92,8 +93,8 @@ fn filtered(all: &Changes, keys: Option<&Keys>) -> Option<Changes> {
 }
 
 fn size_in_bytes(changes: &Changes) -> usize {
-    let of = |change: &Change| CHANGE_OVERHEAD_BYTES + change.key.len() + change.value.as_ref().map_or(0, Bytes::len);
-    changes.changes.iter().map(of).sum()
+    let size = |change: &Change| CHANGE_OVERHEAD_BYTES + change.key.len() + change.value.as_ref().map_or(0, Bytes::len);
+    changes.changes.iter().map(size).sum()
 }
 
 /// The number of revisions in the history.

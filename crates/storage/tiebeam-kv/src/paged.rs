@@ -115,7 +115,9 @@ impl<K: Ord + Clone, V: Clone> PagedMap<K, V> {
     fn merge_with_next(&mut self, index: usize) {
         let len = |page: Option<&Page<K, V>>| page.map(|page| page.entries.len());
         match (len(self.pages.get(index)), len(self.pages.get(index + 1))) {
-            (Some(0), _) => drop(self.pages.remove(index)),
+            (Some(0), _) => {
+                self.pages.remove(index);
+            }
             (Some(here), Some(next)) if here + next < PAGE_MIN => {
                 let next = self.pages.remove(index + 1).entries;
                 Arc::make_mut(&mut self.pages[index].entries).append(&mut Arc::unwrap_or_clone(next));

@@ -117,8 +117,8 @@ impl Assignments {
         self.changed(stored).map(write).collect()
     }
 
-    /// Reads the shards of the layout at `revision`, except those that `known` has. Each is at least as new as its listed
-    /// version.
+    /// Reads the shards of the layout at `revision`, except those that `known` has. Each is at least as new as its
+    /// listed version.
     pub(crate) async fn load(&mut self, kv: &Kv, revision: Revision, known: &Self) -> Result<(), ChangeError> {
         self.block = revision.0 / EPOCH_GAP_MIN;
         // A recovery may undo changes, and the next ones get the same versions.

@@ -154,6 +154,8 @@ impl Controller {
 }
 
 impl Inner {
+    /// Surveys the cores, decides on the next layout, stores it if it differs, and asks for the leadership transfers
+    /// that are due. Fails unless this node leads `meta`.
     async fn round(&self, meta: &Group<KvState>, memory: &mut Memory) -> Result<Arc<Round>, ChangeError> {
         let (layout, revision) = self.manager.read_latest().await?;
         if revision == Revision(0) {

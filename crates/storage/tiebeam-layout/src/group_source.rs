@@ -107,8 +107,8 @@ impl GroupSpec {
 }
 
 /// Chooses the nodes of each of the groups `new` among the cores that are `up`, and neither draining nor hung: over the
-/// zones first, and then where replicas are fewest. Those are the replicas of the `existing` groups, and as many further
-/// ones as `others` counts for each core. A group gets fewer nodes than it asks for if there are too few.
+/// zones first, and then where replicas are fewest. Those are the replicas of the `existing` groups, and as many
+/// further ones as `others` counts for each core. A group gets fewer nodes than it asks for if there are too few.
 #[must_use]
 pub fn place_groups(
     layout: &Layout,

@@ -290,7 +290,8 @@ impl Layout {
     /// own groups the layout knows them.
     #[must_use]
     pub fn replica_nodes(&self, group: GroupId, founders: &[NodeId]) -> Vec<NodeId> {
-        self.locate(group, founders).0
+        let (nodes, _) = self.locate(group, founders);
+        nodes
     }
 
     /// Returns the nodes that are to hold `group`, and the other nodes that may hold it until it has moved.
@@ -328,7 +329,8 @@ impl Layout {
         (holders, before)
     }
 
-    /// Returns whether the controller has chosen the nodes of `group`. The group exists then, and is never founded again.
+    /// Returns whether the controller has chosen the nodes of `group`. The group exists then, and is never founded
+    /// again.
     #[must_use]
     pub fn is_assigned(&self, group: GroupId) -> bool {
         self.placement.assignments.get(group).is_some()
@@ -351,8 +353,8 @@ impl Layout {
         self.cores.contains(&node) && !self.placement.draining.contains(&node) && !self.placement.lost.contains(&node)
     }
 
-    /// Returns whether a group that is pinned to `nodes` is to be there. If one of them is being emptied, the controller
-    /// chooses: a pin must not keep a group from being repaired.
+    /// Returns whether a group that is pinned to `nodes` is to be there. If one of them is being emptied, the
+    /// controller chooses: a pin must not keep a group from being repaired.
     #[must_use]
     pub fn honors(&self, nodes: &[NodeId]) -> bool {
         nodes.iter().all(|node| self.may_hold(*node))

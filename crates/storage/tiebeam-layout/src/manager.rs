@@ -344,7 +344,8 @@ impl LayoutManager {
         })
     }
 
-    /// Keeps the first read from waiting for its timeout. A node that starts knows only the founders, which may be gone.
+    /// Keeps the first read from waiting for its timeout. A node that starts knows only the founders, which may be
+    /// gone.
     async fn look_beyond_founders(&self) -> Infallible {
         if self.revision() == Revision(0) {
             tiebeam_world::sleep(FOUNDERS_TIMEOUT).await;
@@ -370,9 +371,12 @@ impl LayoutManager {
 
         let mut layout: Layout = serde_json::from_slice(&pair.value)?;
         let before = self.layout();
+        // The voters don't depend on the assignments, and are adopted even if those can't be loaded.
         self.cluster.set_voters(Voters { version: layout.version, nodes: layout.voters.clone() });
         layout.placement.assignments.load(&self.kv, pair.revision, &before.placement.assignments).await?;
 
+        // The current layout is read again, because another call may have adopted one during the load.
+        // Forgetting a node also puts it on the deny list, which is the only part that can fail.
         for gone in layout.removed.difference(&self.layout().removed) {
             if *gone == self.cluster.node() {
                 self.cluster.set_removed();

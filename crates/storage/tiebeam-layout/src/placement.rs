@@ -62,15 +62,16 @@ impl Placement {
         }
     }
 
-    /// Chooses the voters among `cores`: the zones take turns, and the present `voters` come first. Up to nine vote, but
-    /// fewer if only then a majority survives the loss of any zone.
+    /// Chooses the voters among `cores`: the zones take turns, and the present `voters` come first. Up to nine vote,
+    /// but fewer if only then a majority survives the loss of any zone.
     pub(crate) fn choose_voters(&mut self, cores: &BTreeSet<NodeId>, voters: &BTreeSet<NodeId>) {
         let mut ranked: Vec<NodeId> = cores.iter().copied().collect();
         let is_unfit = |node: &NodeId| self.lost.contains(node) || self.draining.contains(node);
         ranked.sort_by_key(|node| (is_unfit(node), !voters.contains(node), self.non_voters.contains(node)));
         ranked.truncate(ranked.iter().filter(|node| !is_unfit(node)).count().max(VOTERS_MIN));
         let by_zone = self.by_zone(ranked.iter().copied());
-        let mut turns: Vec<(usize, NodeId)> = by_zone.values().flat_map(|of| of.iter().copied().enumerate()).collect();
+        let mut turns: Vec<(usize, NodeId)> =
+            by_zone.values().flat_map(|nodes| nodes.iter().copied().enumerate()).collect();
         turns.sort_by_key(|(turn, node)| (*turn, !voters.contains(node), *node));
         turns.truncate(CORE_NODES_MAX);
         if by_zone.len() >= ZONES_MIN && !by_zone.contains_key(&None) {

@@ -102,8 +102,8 @@ impl Admission {
         Ok(())
     }
 
-    /// Refuses the originals of the admitted copies again, and makes the replicas of `held` wait if this is a copy. Call
-    /// it before the node answers any request.
+    /// Refuses the originals of the admitted copies again, and makes the replicas of `held` wait if this is a copy.
+    /// Call it before the node answers any request.
     pub(crate) fn begin(&mut self, transport: &dyn Transport, held: &[GroupId]) {
         for (node, start) in self.granted.get_mut() {
             transport.refuse_starts_before(*node, Incarnation(*start));

@@ -60,8 +60,8 @@ pub struct GroupConfig {
     pub founding: Founding,
     /// How long a group must be idle until its replicas quiesce: they send no heartbeats until the next request. If the
     /// leader's node is lost meanwhile, the election starts one heartbeat later than usual. After as long again they
-    /// hibernate, which frees most of their memory, and the next request costs an election. While a node has many active replicas, its groups quiesce sooner.
-    /// None: they never quiesce. Default 5 s.
+    /// hibernate, which frees most of their memory, and the next request costs an election. While a node has many
+    /// active replicas, its groups quiesce sooner. None: they never quiesce. Default 5 s.
     pub rest_after: Option<Duration>,
 }
 
@@ -96,13 +96,14 @@ impl GroupConfig {
     /// Returns the configuration of the Raft core of `group`. It never becomes a candidate by itself.
     pub(crate) fn raft(&self, group: GroupId) -> Result<Arc<openraft::Config>, openraft::ConfigError> {
         let ms = |d: Duration| u64::try_from(d.as_millis()).unwrap_or(u64::MAX);
+        let (election_timeout_min, election_timeout_max) = self.election_timeout;
         let config = openraft::Config {
             cluster_name: group.to_string(),
             // A heartbeat times out after this time, and a leader without answers serves nothing. So it is as long as a
             // vote may take.
-            heartbeat_interval: ms(self.election_timeout.0).saturating_sub(1).max(ms(self.heartbeat_interval)),
-            election_timeout_min: ms(self.election_timeout.0),
-            election_timeout_max: ms(self.election_timeout.1),
+            heartbeat_interval: ms(election_timeout_min).saturating_sub(1).max(ms(self.heartbeat_interval)),
+            election_timeout_min: ms(election_timeout_min),
+            election_timeout_max: ms(election_timeout_max),
             install_snapshot_timeout: 30_000,
             snapshot_policy: openraft::SnapshotPolicy::Never,
             max_payload_entries: APPEND_ENTRIES_MAX,

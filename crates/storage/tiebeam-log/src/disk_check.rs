@@ -111,7 +111,8 @@ impl DiskCheck {
 
         let as_follower = answer.acknowledged.filter(|known| known.is_lost_by(own.vote, own.last));
         let is_own = |entry: &LogId| entry.committed_leader_id().node_id == own.node.0;
-        let as_leader = answer.committed.filter(|entry| is_own(entry) && Some(*entry) > own.last);
+        let is_missing = |entry: &LogId| own.last.is_none_or(|last| last < *entry);
+        let as_leader = answer.committed.filter(|entry| is_own(entry) && is_missing(entry));
         let lost = as_follower.map(|known| known.entry).max(as_leader);
         self.required = self.required.max(answer.committed).max(lost);
         self.has_lost_synced_entry |= as_follower.is_some();
@@ -154,11 +155,12 @@ impl DiskCheck {
 
     /// Judges a candidate whose log ends with `last`. `silent` is a peer that may be up, but hasn't answered.
     pub(crate) fn judge(&mut self, last: Option<LogId>, silent: Option<NodeId>, now: Instant) -> Result<(), Objection> {
-        if let Some(required) = self.required.filter(|required| last < Some(*required)) {
+        let is_missing = |entry: &LogId| last.is_none_or(|last| last < *entry);
+        if let Some(required) = self.required.filter(is_missing) {
             return Err(Objection::LacksEntry(required));
         }
 
-        let longer = self.longest.filter(|longest| last < Some(*longest));
+        let longer = self.longest.filter(is_missing);
         let Some(objection) = longer.map(Objection::LongerLog).or_else(|| silent.map(Objection::NoAnswer)) else {
             return Ok(());
         };

@@ -8,8 +8,8 @@ use tiebeam_world::lock;
 
 use crate::peer_log::Acknowledgement;
 
-/// The most advanced acknowledgement of each follower of a replica. This outlasts its terms and hibernations, but not its
-/// process.
+/// The most advanced acknowledgement of each follower of a replica. This outlasts its terms and hibernations, but not
+/// its process.
 #[derive(Debug, Default)]
 pub(crate) struct Followers(Mutex<BTreeMap<NodeId, Acknowledgement>>);
 

@@ -126,8 +126,8 @@ impl<S: StateMachine> Group<S> {
         self.replica.propose(command).await
     }
 
-    /// Appends the command of a client to this leader's log, and returns without waiting for its commit. With `in_term`,
-    /// the term of the caller's previous command, this one is committed only after that one.
+    /// Appends the command of a client to this leader's log, and returns without waiting for its commit. With
+    /// `in_term`, the term of the caller's previous command, this one is committed only after that one.
     ///
     /// Returns `None` if this replica doesn't lead in that term, refuses the command, or has stopped or stalled; in
     /// the last two cases the command may still be committed. The caller should then wait for its earlier commands, and
@@ -177,7 +177,8 @@ impl<S: StateMachine> Group<S> {
         self.replica.wait_until_leader().await
     }
 
-    /// Waits until this replica no longer leads in `term`. It doesn't hibernate meanwhile, since that would end the term.
+    /// Waits until this replica no longer leads in `term`. It doesn't hibernate meanwhile, since that would end the
+    /// term.
     pub async fn deposed(&self, term: Term) {
         let _core = self.replica.slot.running();
         self.replica.deposed(term).await;
@@ -272,7 +273,8 @@ impl<S: StateMachine> Group<S> {
         self.replica.keeps_old_segments()
     }
 
-    /// Returns whether this replica has caught up with its group since it was opened, or has found no leader for a while.
+    /// Returns whether this replica has caught up with its group since it was opened, or has found no leader for a
+    /// while.
     #[must_use]
     pub fn has_caught_up(&self) -> bool {
         self.replica.has_caught_up.load(std::sync::atomic::Ordering::Acquire)

@@ -136,6 +136,8 @@ impl Groups {
         groups
     }
 
+    /// Finishes interrupted removals, and then serves the requests of `transport`. `starts` is given if the disk is to
+    /// be verified.
     fn start_with(
         node: NodeId,
         wal: Arc<Wal>,
@@ -433,6 +435,7 @@ impl Inner {
         open.values().flat_map(|replica| replica.others()).collect()
     }
 
+    /// Answers a request about the node as a whole itself, and passes any other to the replica of its group.
     fn serve(&self, channel: Channel, asker: Asker, body: Bytes) -> ResponseFuture {
         // The transport checks this too, by the stream's service. Votes are worth a second check.
         if channel == Channel::Raft && asker.role != Role::Core {

@@ -27,6 +27,6 @@ impl Acknowledgement {
     /// removed the entry rightly.
     pub(crate) fn is_lost_by(&self, vote: Option<Vote>, last: Option<LogId>) -> bool {
         let has_later_leader = vote.is_some_and(|vote| vote.leader_id() > self.leader.leader_id());
-        !has_later_leader && last < Some(self.entry)
+        !has_later_leader && last.is_none_or(|last| last < self.entry)
     }
 }

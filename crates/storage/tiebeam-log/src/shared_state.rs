@@ -152,7 +152,8 @@ impl SharedState {
 
     /// Returns the CRC-32C of the state, which doesn't depend on how its rows are spread over files. Blocks.
     pub(crate) fn checksum(&self) -> u32 {
-        let stored = self.read().stored().filter(|state| state.uses_files()).map(|of| (of.head(), of.store().clone()));
+        let stored =
+            self.read().stored().filter(|state| state.uses_files()).map(|state| (state.head(), state.store().clone()));
         let Some((head, store)) = stored else {
             let frozen = self.read().freeze();
             return crc32c(&frozen());

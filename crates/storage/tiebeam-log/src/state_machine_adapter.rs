@@ -84,7 +84,7 @@ impl StateMachineAdapter {
         let Some((newest, state)) = states.last().cloned() else { return Ok(()) };
         let Some(last) = newest.last_log_id else { return Ok(()) };
         let entry = Store::new(self.log.clone(), 1).read(last.index(), last.index() + 1, 1)?.pop();
-        if self.last_applied < Some(last) && entry.is_some_and(|entry| entry.log_id == last) {
+        if self.last_applied.is_none_or(|applied| applied < last) && entry.is_some_and(|entry| entry.log_id == last) {
             self.shared.restore(&newest, &state)?;
             self.set_position(newest);
             self.shared.snapshots.restore(states);

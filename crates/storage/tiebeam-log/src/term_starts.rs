@@ -1,7 +1,7 @@
 //! Remembers where terms began in the part of a log that is purged.
 //!
-//! Two logs that differ do so from the first entry of a term on. So these entries show a returning replica that the group
-//! has gone on without entries which it had committed, when only a snapshot is left of both histories.
+//! Two logs that differ do so from the first entry of a term on. So these entries show a returning replica that the
+//! group has gone on without entries which it had committed, when only a snapshot is left of both histories.
 
 use std::io;
 

@@ -111,8 +111,8 @@ impl Store {
         self.failure.get().map(String::as_str)
     }
 
-    /// Returns the memory of the rows that were written since the last [`Store::seal`]. Garbage counts a little, because
-    /// only a flush leads to the merge that frees it.
+    /// Returns the memory of the rows that were written since the last [`Store::seal`]. Garbage counts a little,
+    /// because only a flush leads to the merge that frees it.
     #[must_use]
     pub const fn buffered_bytes(&self) -> usize {
         self.buffer.bytes() + (self.buffer.garbage_bytes / GARBAGE_PER_BUFFERED_BYTE) as usize
@@ -134,7 +134,8 @@ impl Store {
     pub fn flush(&self, files: &Files) -> io::Result<Rewrite> {
         let mut rewrite = Rewrite { buffers: self.sealed.clone(), runs: Vec::new(), run: None };
         if !self.sealed.is_empty() {
-            let mut rows = Merged::new(self.sealed.iter().map(|of| Box::new(of.from(&[]).map(Ok)) as Layer<'_>));
+            let mut rows =
+                Merged::new(self.sealed.iter().map(|buffer| Box::new(buffer.from(&[]).map(Ok)) as Layer<'_>));
             let mut writer = RunWriter::new(files)?;
             while let Some(row) = rows.next_row()? {
                 writer.add(&row)?;

@@ -15,6 +15,8 @@ use crate::image::Image;
 use crate::resource::Resource;
 use crate::spec::ContainerSpec;
 
+/// Adopts the running container of this name if it fits `spec`, and otherwise replaces or creates it. `removal` becomes
+/// due only when the container is this start's, so that an earlier failure leaves an existing one alone.
 pub(super) async fn adopt_or_create(spec: &ContainerSpec, removal: &mut Removal) -> Result<Running, DockerError> {
     let engine = &spec.handle.0.engine;
     let name = spec.name();
@@ -48,6 +50,8 @@ pub(super) async fn adopt_or_create(spec: &ContainerSpec, removal: &mut Removal)
     created
 }
 
+/// Creates the container, connects it to its further networks, and starts it. Fails before the start if the engine has
+/// dropped one of its limits.
 async fn create(spec: &ContainerSpec, image_id: &str) -> Result<Running, DockerError> {
     let engine = &spec.handle.0.engine;
     let name = spec.name();

@@ -46,6 +46,7 @@ impl ContainerSpec {
         Some(format!("the path {path:?} of the volume {name} isn't absolute"))
     }
 
+    /// Returns the first rule that the settings break, as a text for the user.
     fn wrong_setting(&self) -> Option<&'static str> {
         let is_duration = |duration| (DURATION_MIN..=DURATION_MAX).contains(&duration);
         let health = self.health.as_ref();

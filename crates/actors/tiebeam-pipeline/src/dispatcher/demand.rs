@@ -18,7 +18,8 @@ impl<T> Demand<T> {
 /// Returns the subscriber with the largest demand; the first of those with the same, so that a lone subscriber costs
 /// nothing.
 fn largest(demands: &mut [(SubscriptionId, usize)]) -> Option<&mut (SubscriptionId, usize)> {
-    demands.iter_mut().reduce(|best, next| if next.1 > best.1 { next } else { best })
+    let demand = |(_, demand): &(SubscriptionId, usize)| *demand;
+    demands.iter_mut().reduce(|best, next| if demand(next) > demand(best) { next } else { best })
 }
 
 impl<T: Send> Dispatch<T> for Demand<T> {

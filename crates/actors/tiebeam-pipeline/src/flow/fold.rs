@@ -32,7 +32,8 @@ where
     type Event = C::Input;
 
     async fn handle(&mut self, event: &C::Input) -> Result<(), BoxError> {
-        self.0.apply(event.clone(), &mut |event| (self.1)(event));
+        let Self(transform, consume) = &*self;
+        transform.apply(event.clone(), &mut |event| consume(event));
         Ok(())
     }
 }

@@ -142,7 +142,7 @@ fn at_least_1_ms(duration: Duration) -> u64 {
 pub struct Windows<T, K, S, Of, Init, F> {
     window: Window,
     /// Returns the time and the key of an event.
-    of: Of,
+    time_and_key: Of,
     init: Init,
     f: F,
     state: OpenWindows<T, K, S>,
@@ -184,10 +184,10 @@ where
     Init: Fn() -> S,
     F: Fn(&mut S, T),
 {
-    /// Starts without windows. `of` returns the time of an event in milliseconds and its key, `init` the first value of
-    /// a window, and `f` adds an event to it.
-    pub fn new(window: Window, of: Of, init: Init, f: F) -> Self {
-        Self { window, of, init, f, state: OpenWindows::default() }
+    /// Starts without windows. `time_and_key` returns the time of an event in milliseconds and its key, `init` the
+    /// first value of a window, and `f` adds an event to it.
+    pub fn new(window: Window, time_and_key: Of, init: Init, f: F) -> Self {
+        Self { window, time_and_key, init, f, state: OpenWindows::default() }
     }
 
     /// Returns the windows that aren't complete.
@@ -217,7 +217,7 @@ where
     /// # Errors
     /// Returns the event if it is late: all of its windows are closed.
     pub fn try_add(&mut self, event: T, emit: &mut impl FnMut(WindowResult<K, S>)) -> Result<(), T> {
-        let (time, key) = (self.of)(&event);
+        let (time, key) = (self.time_and_key)(&event);
         let added = match self.window.kind {
             Kind::Sliding { size, step } => self.add_to_sliding((size, step), time, &key, event),
             Kind::Session { gap } => self.add_to_session(gap, time, key, event),
@@ -317,7 +317,8 @@ where
     /// Emits all windows that end by `watermark`.
     fn close_until(&mut self, watermark: u64, emit: &mut impl FnMut(WindowResult<K, S>)) {
         while let Some(first) = self.state.open.first_entry()
-            && first.key().0 <= watermark
+            && let &(first_end_ms, _) = first.key()
+            && first_end_ms <= watermark
         {
             let ((end_ms, key), (start_ms, contents)) = first.remove_entry();
             let value = match contents {

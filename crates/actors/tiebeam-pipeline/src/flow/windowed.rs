@@ -34,7 +34,8 @@ where
         Self { flow, window, time, key, workers: 1, on_late: None }
     }
 
-    /// Spreads the keys over `workers` workers. Each closes its windows by the events of its own keys. The default is 1.
+    /// Spreads the keys over `workers` workers. Each closes its windows by the events of its own keys. The default is
+    /// 1.
     pub fn workers(self, workers: usize) -> Self {
         Self { workers, ..self }
     }

@@ -155,6 +155,8 @@ impl<C: BatchConsumer> Work for BatchConsumerWork<C> {
 }
 
 impl<C: BatchConsumer> BatchConsumerWork<C> {
+    /// Gives the batch to the consumer until it succeeds, rejects events or has used up its attempts, of which a crash
+    /// of the worker uses one. In each case the batch is then acknowledged.
     async fn handle(&mut self, mut current: BatchInProgress<'_, C::Event>) {
         let Some(batch) = &mut current.batch else { return };
         let policy = &self.ports.failure_policy;

@@ -117,6 +117,7 @@ impl Decoder {
         Item::Answer { id, result: Err(PortError::InvalidReply(why)) }
     }
 
+    /// Takes the next frame from the buffer. Returns `None`, and consumes nothing, until all of it has arrived.
     fn next_frame(&mut self) -> Result<Option<Item>, FrameError> {
         let rest = &self.buffer[self.start..];
         let mut fields = rest;

@@ -36,8 +36,9 @@ pub(super) async fn handle_request(node: Arc<Node>, by: NodeId, body: Bytes) -> 
 async fn execute(node: &Arc<Node>, request: InspectRequest) -> Result<InspectResponse, CallError> {
     let system = &node.system;
     let count = |count: u32| count.min(ACTORS_MAX) as usize;
-    let listed =
-        |infos: Vec<ProcessInfo>| InspectResponse::Actors(infos.into_iter().map(|info| actor_view(info).0).collect());
+    let listed = |infos: Vec<ProcessInfo>| {
+        InspectResponse::Actors(infos.into_iter().map(actor_view).map(|(actor, _ties)| actor).collect())
+    };
 
     Ok(match request {
         InspectRequest::List { after, count: wanted } => {
@@ -108,6 +109,7 @@ fn supervised_view(Supervised { supervisor, child, load, .. }: Supervised) -> Su
     }
 }
 
+/// Returns the view of an actor, and its ties apart from it, because lists of actors leave those out.
 fn actor_view(info: ProcessInfo) -> (ActorView, ActorTies) {
     let status = match info.status {
         ProcessStatus::Waiting => "waiting",

@@ -75,8 +75,8 @@ pub(super) fn note_verdict(node: &Node, core: ReplicaId, joined: &Result<(), Ref
     }
 }
 
-/// Returns whether cores refuse this node as a clone, and `peer` isn't one of them. Only they can tell when the original
-/// is gone.
+/// Returns whether cores refuse this node as a clone, and `peer` isn't one of them. Only they can tell when the
+/// original is gone.
 fn is_fenced_from(node: &Node, peer: ReplicaId) -> bool {
     let mut refusals = lock(&node.links.refusals_as_clone);
     refusals.retain(|_, refused_at| tiebeam_world::now().since(*refused_at) < REMEMBERED_FOR);

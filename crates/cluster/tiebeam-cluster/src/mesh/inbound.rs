@@ -97,7 +97,11 @@ impl tiebeam_net::Handler for InboundHandler {
             Service::RELAY => relay::receive(&self.node, &self.peer, lane, frame),
             Service::SHARE => {
                 if let Err(error) = self.node.registries.receive(&self.node, &self.identity, lane.index, frame) {
-                    tracing::warn!(peer = %self.identity.node, error = error.to_string(), "multicast message is invalid");
+                    tracing::warn!(
+                        peer = %self.identity.node,
+                        error = error.to_string(),
+                        "multicast message is invalid"
+                    );
                     self.peer.close(Reason::Protocol, "multicast message is invalid");
                 }
             }

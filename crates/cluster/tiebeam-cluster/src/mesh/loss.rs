@@ -10,7 +10,8 @@ const WINDOW: usize = 64;
 const LOSSY_FROM: usize = 16;
 /// With no more than this many, it is good. A short cut and a late reply explain as many.
 const GOOD_UP_TO: usize = 2;
-/// How many round trips a path is lossy before it is avoided. Meanwhile gossip tells whether the detours are any better.
+/// How many round trips a path is lossy before it is avoided. Meanwhile gossip tells whether the detours are any
+/// better.
 const AVOIDED_AFTER: usize = 16;
 
 /// The latest probes of a path that were sent only once. A reply counts however late it is, so delay isn't loss.

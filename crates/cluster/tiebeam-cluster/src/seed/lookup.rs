@@ -112,6 +112,7 @@ enum ResolveError {
     TooManySeeds { count: usize },
 }
 
+/// Records what a lookup of the seed number `index` has found, and tells the dialler which addresses came and went.
 fn apply_resolution(
     node: &Node,
     addresses_by_seed: &Mutex<SeedAddresses>,

@@ -16,6 +16,8 @@ where
     K: Ord + Clone + Serialize + DeserializeOwned,
     V: Value + Serialize + DeserializeOwned,
 {
+    /// Makes `replica` a peer in place of earlier incarnations of its node, shows its entries, and sends it a digest.
+    /// Does nothing if it is a peer already.
     pub(super) fn up(&mut self, replica: ReplicaId) -> Result<(), EventError> {
         if self.is_forgotten(replica) {
             self.send_forgotten(replica);

@@ -195,6 +195,7 @@ async fn exchange(address: SocketAddr, alpn: &[u8], token: &Token, request: &[u8
     tiebeam_world::timeout(TIME_MAX, response).await.unwrap_or_else(|_| timed_out())
 }
 
+/// Sends the token and `request` on a connection of their own, and returns the response, not yet decoded.
 async fn request_certificate(
     endpoint: &quinn::Endpoint,
     address: SocketAddr,

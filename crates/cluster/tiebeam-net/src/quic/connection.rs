@@ -151,8 +151,8 @@ impl Inner {
 
     /// Handles a report that a port is closed, if it is the peer's. Returns whether that has begun a probe.
     ///
-    /// The first report sends a ping. A report that quotes the ping ends the connection, because only the peer's machine
-    /// and those on the way to it have seen these bytes.
+    /// The first report sends a ping. A report that quotes the ping ends the connection, because only the peer's
+    /// machine and those on the way to it have seen these bytes.
     pub(super) fn handle_closed_port(&self, report: &ClosedPort) -> bool {
         let mut locked = self.lock_state();
         let state = &mut *locked.state;

@@ -156,8 +156,8 @@ impl State {
         self.path = path;
     }
 
-    /// Prepares one packet that the peer must acknowledge, even if the window is full. After an outage lost packets fill
-    /// it, and QUIC's own probes have backed off so far that the next one may come after the idle timeout.
+    /// Prepares one packet that the peer must acknowledge, even if the window is full. After an outage lost packets
+    /// fill it, and QUIC's own probes have backed off so far that the next one may come after the idle timeout.
     pub(super) fn ping(&mut self) {
         if self.error.is_some() || self.unsent.is_some() {
             return;
@@ -274,6 +274,7 @@ impl State {
         again
     }
 
+    /// Wakes the tasks that wait for `event`. Returns whether there may be more to send.
     fn forward_event(&mut self, event: Event, notifications: &Notifications) -> bool {
         match event {
             Event::Connected => {

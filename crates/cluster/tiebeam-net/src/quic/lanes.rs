@@ -209,6 +209,8 @@ impl Lanes {
         Ok(())
     }
 
+    /// Adds the complete frames that have arrived on `stream` to `frames`. Forgets the stream when it has ended, or
+    /// when the peer's role forbids its service.
     fn read_stream(
         &mut self,
         connection: &mut quinn_proto::Connection,
@@ -264,6 +266,7 @@ impl Lanes {
 }
 
 impl OutboundLane {
+    /// Writes as many queued chunks as flow control allows, and opens the lane's stream first if there is none.
     fn write(&mut self, connection: &mut quinn_proto::Connection) {
         let stream = match self.stream {
             Some(stream) => stream,
@@ -317,6 +320,8 @@ enum LaneReadError {
 }
 
 impl InboundLane {
+    /// Adds the frames that `chunk` completes to `frames`. The first bytes of a stream name its lane, which is checked
+    /// and entered in `open`.
     fn decode_chunk(
         &mut self,
         mut chunk: Bytes,

@@ -208,6 +208,8 @@ impl RecvStream {
         let _ = self.connection.lock_state().proto().recv_stream(self.id).stop(code);
     }
 
+    /// Reads up to `max` bytes in order, or `None` at the end of the stream. Data that has arrived is still returned
+    /// after the connection was lost.
     fn poll_chunk(&mut self, cx: &mut Context<'_>, max: usize) -> Poll<Result<Option<Bytes>, ReadError>> {
         use quinn_proto::ReadError as Proto;
         if self.is_finished {

@@ -134,6 +134,8 @@ impl Acceptor {
         Response::Decided(request.lease_ids.iter().map(|lease_id| self.decide(holder, lease_id)).collect())
     }
 
+    /// Renews, refuses or grants a lease. A renewal comes first, so that neither silence nor a lack of room prevents
+    /// it.
     fn decide(&mut self, holder: HolderId, lease_id: &LeaseId) -> Decision {
         let now = self.clock.now;
         let until = self.clock.now + self.lease;

@@ -209,6 +209,8 @@ impl Holder {
         }
     }
 
+    /// Counts the answer of the voter `from` towards acquiring or renewing a lease. `decision` is `None` if the voter
+    /// hasn't answered. A grant is valid `until` then.
     fn handle_decision(
         &mut self,
         now: Instant,

@@ -193,6 +193,8 @@ impl<P: PendingMessage> ActivationManager<P> {
         self.outputs.push_back(Output::Claim(shard));
     }
 
+    /// Delivers a message in a shard that this node holds. The message waits while its actor starts or stops, starts
+    /// the actor if there is none, and is refused if a limit forbids that.
     fn deliver_held(&mut self, now: Instant, shard: u16, key: &str, message: P) {
         let limit = self.rules.waiting_max;
         let count = self.activations;

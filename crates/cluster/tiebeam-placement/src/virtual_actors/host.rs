@@ -348,6 +348,8 @@ impl KindHost {
         drop(spawn(node.runtime(), "cluster.claim", maintained));
     }
 
+    /// Spawns a task that starts the actor, bound to the deadline of its shard's lease, and tells the manager of its
+    /// start and its end. Does nothing without a claim of the shard.
     fn start_actor(self: &Arc<Self>, node: &Arc<dyn VirtualActorsContext>, state: &HostState, id: ActivationId) {
         let Some((_, Some(claim))) = state.claims.get(&id.shard) else { return };
         let starter = node.system().starter().until(claim.deadline().clone());

@@ -37,7 +37,8 @@ impl Kv {
         })
     }
 
-    /// Returns the last result of [`Kv::epoch`], which a node keeps current. A cache is valid while this stays the same.
+    /// Returns the last result of [`Kv::epoch`], which a node keeps current. A cache is valid while this stays the
+    /// same.
     #[must_use]
     #[doc(hidden)]
     pub fn known_epoch(&self) -> Option<Epoch> {

@@ -115,7 +115,8 @@ fn queue_prefix(name: &str) -> String {
     format!("seats/{name}/")
 }
 
-/// Returns whether `key` is `prefix` and one more part. The keys of a lock or barrier `a/b` have the prefix of `a`, too.
+/// Returns whether `key` is `prefix` and one more part. The keys of a lock or barrier `a/b` have the prefix of `a`,
+/// too.
 pub(super) fn is_directly_below(prefix: &str, key: &str) -> bool {
     key.strip_prefix(prefix).is_some_and(|rest| !rest.contains('/'))
 }

@@ -21,7 +21,8 @@ impl Kv {
         Ok(self.query_pairs(&Query::Get(String::new())).await?.revision)
     }
 
-    /// Waits until `keys` have changed after the revision `seen`, returns the changes, and advances `seen`. Cancel safe.
+    /// Waits until `keys` have changed after the revision `seen`, returns the changes, and advances `seen`. Cancel
+    /// safe.
     ///
     /// Unlike a [`Watch`](crate::Watch), this doesn't transfer the changes of all other keys, so every node can afford
     /// it. While other keys change, the answer comes up to 100 ms later.

@@ -64,8 +64,8 @@ impl Watch {
     /// store's leader. Cancel safe.
     ///
     /// # Errors
-    /// Also returns [`KvError::Unreachable`] after at most 20 s without a leader, as on a node that is cut off. The next
-    /// call continues without a gap.
+    /// Also returns [`KvError::Unreachable`] after at most 20 s without a leader, as on a node that is cut off. The
+    /// next call continues without a gap.
     pub async fn next_requiring_leader(&mut self) -> Result<Changes, KvError> {
         let kv = self.kv.clone();
         let leader_lost = async {

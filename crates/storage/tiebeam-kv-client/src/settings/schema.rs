@@ -104,10 +104,10 @@ fn satisfies(keyword: &str, bound: &Value, value: &Value) -> bool {
         ("maximum", Value::Number(number)) => {
             bound.as_number().is_some_and(|bound| compare_numbers(number, bound).is_le())
         }
-        ("minLength", Value::String(text)) => bound.as_u64() <= Some(length(text)),
-        ("maxLength", Value::String(text)) => bound.as_u64() >= Some(length(text)),
-        ("minItems", Value::Array(items)) => bound.as_u64() <= Some(items.len() as u64),
-        ("maxItems", Value::Array(items)) => bound.as_u64() >= Some(items.len() as u64),
+        ("minLength", Value::String(text)) => bound.as_u64().is_none_or(|min| length(text) >= min),
+        ("maxLength", Value::String(text)) => bound.as_u64().is_some_and(|max| length(text) <= max),
+        ("minItems", Value::Array(items)) => bound.as_u64().is_none_or(|min| items.len() as u64 >= min),
+        ("maxItems", Value::Array(items)) => bound.as_u64().is_some_and(|max| items.len() as u64 <= max),
         ("required", Value::Object(parts)) => has_all(bound, parts),
         _ => true,
     }

@@ -79,6 +79,8 @@ impl<T: DeserializeOwned + Clone> SettingWatch<T> {
         }
     }
 
+    /// Returns the setting's value, or the default if it has none, unless that was also returned last. A value of the
+    /// wrong type is logged once and skipped; if nothing was returned yet, the default takes its place.
     fn take_change(&mut self) -> Option<T> {
         let current = self.state.values().get(&self.path).cloned();
         self.skipped.take_if(|skipped| current.as_ref() != Some(skipped));

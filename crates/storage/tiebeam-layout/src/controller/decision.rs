@@ -125,6 +125,8 @@ impl Decision {
         }
     }
 
+    /// Begins those of `moves` that are due and for which the cores have room, and lists the others as planned. Of the
+    /// `running` moves, those that have stalled don't count as load.
     fn begin_moves(&mut self, survey: &Survey, moves: Vec<Move>, running: &[&GroupFacts], all: &[planner::Group]) {
         let mut load = Load::default();
         let advancing =
@@ -221,8 +223,8 @@ fn record_cores(next: &mut Layout, survey: &Survey, lost_after: Option<Duration>
     }
 }
 
-/// Returns the cores to avoid because their disks hang. If most do and `meta` still works, they share a volume that only
-/// some topics need, and avoiding them would refuse every new topic.
+/// Returns the cores to avoid because their disks hang. If most do and `meta` still works, they share a volume that
+/// only some topics need, and avoiding them would refuse every new topic.
 fn hung_cores(survey: &Survey) -> BTreeSet<NodeId> {
     let is_hung = |(node, core): &(&NodeId, &CoreFacts)| match &core.report {
         Some(report) => report.has_hung_disk,
@@ -293,6 +295,8 @@ fn assign(next: &mut Layout, survey: &Survey, group: GroupId, assignment: Option
     next.placement.assignments.set(&survey.layout.placement.assignments, group, assignment)
 }
 
+/// Describes the cores and the groups for the planner. `meta` is listed with a replica on each core and as moving, so
+/// that it counts but isn't moved.
 fn planner_input(next: &Layout, survey: &Survey, stalls: &Stalls) -> (Vec<Core>, Vec<planner::Group>) {
     let placement = &next.placement;
 

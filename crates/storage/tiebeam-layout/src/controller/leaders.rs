@@ -66,7 +66,8 @@ pub(super) fn has_settled(core: &CoreFacts) -> bool {
 /// leader, which an operator chooses, too.
 pub(super) fn plan(survey: &Survey, mut cores: Vec<Core>, mut groups: Vec<planner::Group>) -> Vec<Transfer> {
     for group in &mut groups {
-        group.moving |= survey.groups.get(&group.id).is_some_and(|of| of.spec.pinned_in(&survey.layout).is_some());
+        group.moving |=
+            survey.groups.get(&group.id).is_some_and(|facts| facts.spec.pinned_in(&survey.layout).is_some());
     }
     for core in &mut cores {
         let facts = &survey.cores[&core.id];

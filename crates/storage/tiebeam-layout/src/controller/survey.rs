@@ -15,14 +15,21 @@ const START_TIME_MAX: Duration = Duration::from_secs(60);
 
 /// Whether each core is up, and since when that has been so for this controller.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Presence(BTreeMap<NodeId, (bool, Instant)>);
+pub(super) struct Presence(BTreeMap<NodeId, CorePresence>);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct CorePresence {
+    is_up: bool,
+    since: Instant,
+}
 
 impl Presence {
     /// Records which of the nodes of `layout` are `up`. Returns whether that has changed.
     pub(super) fn observe(&mut self, layout: &Layout, up: &BTreeSet<NodeId>, now: Instant) -> bool {
         let observe = |node: &NodeId| {
             let is_up = up.contains(node);
-            (*node, self.0.get(node).copied().filter(|known| known.0 == is_up).unwrap_or((is_up, now)))
+            let unchanged = self.0.get(node).copied().filter(|known| known.is_up == is_up);
+            (*node, unchanged.unwrap_or(CorePresence { is_up, since: now }))
         };
         let next: BTreeMap<_, _> = layout.cores.union(&layout.leaving).map(observe).collect();
         let has_changed = next != self.0;
@@ -31,7 +38,7 @@ impl Presence {
     }
 
     pub(super) fn up(&self) -> BTreeSet<NodeId> {
-        self.0.iter().filter(|(_, (is_up, _))| *is_up).map(|(node, _)| *node).collect()
+        self.0.iter().filter(|(_, core)| core.is_up).map(|(node, _)| *node).collect()
     }
 }
 
@@ -70,6 +77,8 @@ pub(super) struct GroupFacts {
 }
 
 impl Survey {
+    /// Combines the cores' reports. The leader of a group is the one with the highest term, and only counts while a
+    /// majority of its voters is up.
     pub(super) fn new(
         layout: Arc<Layout>,
         specs: Vec<GroupSpec>,
@@ -95,7 +104,7 @@ impl Survey {
         let up = presence.up();
         leaders.retain(|_, (_, led)| has_majority(&led.voters, |node| up.contains(&node)));
 
-        let core = |(node, (is_up, since)): (&NodeId, &(bool, Instant))| {
+        let core = |(node, CorePresence { is_up, since }): (&NodeId, &CorePresence)| {
             (*node, CoreFacts { is_up: *is_up, duration: now.since(*since), report: reports.remove(node) })
         };
         let group = |spec: GroupSpec| {

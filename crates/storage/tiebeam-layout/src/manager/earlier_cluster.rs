@@ -16,8 +16,8 @@ use crate::layout::Layout;
 const OVERTAKE_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl LayoutManager {
-    /// Adopts the stored layout even if this node knows a higher revision, as it does if the clock of the earlier cluster
-    /// was ahead.
+    /// Adopts the stored layout even if this node knows a higher revision, as it does if the clock of the earlier
+    /// cluster was ahead.
     ///
     /// # Errors
     /// Returns [`ChangeError::Young`] if no layout is stored yet, or another [`ChangeError`].
@@ -59,7 +59,8 @@ impl LayoutManager {
 fn version_above(layout: &Layout, known: &Voters, reported: u64) -> Option<u64> {
     let highest = known.version.max(reported);
     // Version 0 is that of a node's configuration.
-    let is_ambiguous = known.version > 0 && known.version == layout.version && known.nodes != layout.voters;
+    let is_from_layout = known.version > 0;
+    let is_ambiguous = is_from_layout && known.version == layout.version && known.nodes != layout.voters;
     (highest > layout.version || is_ambiguous).then(|| highest.saturating_add(1))
 }
 

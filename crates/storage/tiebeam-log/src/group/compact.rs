@@ -15,7 +15,8 @@ use crate::term_starts::TermStarts;
 /// effect.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// How long a replica waits until its core knows of a snapshot. One that has restarted meanwhile learns only of the next.
+/// How long a replica waits until its core knows of a snapshot. One that has restarted meanwhile learns only of the
+/// next.
 const CORE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Growing pauses after failed snapshots, because writing a large state takes long.

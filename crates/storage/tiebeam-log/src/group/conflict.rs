@@ -50,7 +50,7 @@ impl Replica {
     /// before that entry, and the peers [remember where](crate::term_starts).
     pub(super) async fn check_snapshot(&self, leader: &Vote, last: Option<LogId>) -> Result<(), Refusal> {
         let mut entries = self.contradicting_entries_of_peers().await;
-        entries.retain(|entry| Some(*entry) <= last);
+        entries.retain(|entry| last.is_some_and(|last| *entry <= last));
         entries.extend(last);
 
         self.keep_committed(leader, entries).await

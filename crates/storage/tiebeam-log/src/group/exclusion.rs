@@ -27,7 +27,8 @@ impl Replica {
         if has_majority { Ok(()) } else { Err(WriteRefusal::TooFewDisks) }
     }
 
-    /// Returns whether this node has lost its files, and another voter hasn't. If all have, one must lead for the reads.
+    /// Returns whether this node has lost its files, and another voter hasn't. If all have, one must lead for the
+    /// reads.
     pub(crate) fn leaves_leading_to_others(&self) -> bool {
         if !self.parts.recovery.exclusions.contains(Exclusion::FilesLost) {
             return false;

@@ -104,8 +104,9 @@ impl Replica {
             starts.rejoined(self.id).await.map_err(|error| not_yet(&error))?;
         }
 
+        let (_, election_timeout_max) = self.parts.config.election_timeout;
         // The entries that its peers have named are given up.
-        *lock(&self.disk_check) = DiskCheck::new(self.parts.config.election_timeout.1);
+        *lock(&self.disk_check) = DiskCheck::new(election_timeout_max);
         self.takes_part.store(true, Ordering::Release);
         self.allow_elections();
 

@@ -4,8 +4,8 @@
 //! learned of its removal still counts on its vote. The two could be a majority of that membership, and elect a second
 //! leader.
 //!
-//! So the leader that lets a replica in tells it the last committed entry, its *join point*, and the replica stores that
-//! with its vote. From then on it acts as if it had the log up to there:
+//! So the leader that lets a replica in tells it the last committed entry, its *join point*, and the replica stores
+//! that with its vote. From then on it acts as if it had the log up to there:
 //!
 //! - It doesn't vote for a candidate that lacks the join point, and doesn't campaign while it lacks it itself.
 //! - It doesn't follow a leader that was elected before the one that wrote the join point.
@@ -20,7 +20,7 @@ use super::refusal::Refusal;
 use super::replica::Replica;
 use crate::message::WIRE_VERSION;
 use crate::raft_wire::Candidacy;
-use crate::type_config::Vote;
+use crate::type_config::{LogId, Vote};
 
 impl Replica {
     /// Returns the encoded join point for a replica that this leader has just removed. It is empty before cluster
@@ -28,7 +28,8 @@ impl Replica {
     pub(super) fn offer_join_point(&self) -> Result<Bytes, ChangeError> {
         let (_, committed) = self.store().last_and_committed().map_err(|error| self.stopped(&error))?;
         // An earlier request may have appended the removal.
-        let Some(committed) = committed.filter(|committed| Some(*committed) >= *self.membership().log_id()) else {
+        let covers_membership = |committed: &LogId| self.membership().log_id().is_none_or(|entry| *committed >= entry);
+        let Some(committed) = committed.filter(covers_membership) else {
             return Err(ChangeError::NotYet("the latest membership isn't committed yet".to_owned()));
         };
         if self.parts.transport.cluster_version() < ClusterVersion::V3 {
@@ -40,7 +41,9 @@ impl Replica {
     /// Returns whether this replica is catching up, so that the membership that it knows may be an earlier one.
     pub(crate) fn may_have_old_membership(&self) -> bool {
         let store = self.store();
-        let lacks = |join_point| !store.last_and_committed().is_ok_and(|(last, _)| last >= Some(join_point));
+        let lacks = |join_point: LogId| {
+            !store.last_and_committed().is_ok_and(|(last, _)| last.is_some_and(|last| last >= join_point))
+        };
         // Without a join point, only a membership in which it votes alone can be recognised.
         store.join_point().is_some_and(lacks) || (self.is_only_voter() && store.is_behind_its_leader(self.parts.node))
     }

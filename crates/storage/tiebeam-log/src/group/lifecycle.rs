@@ -188,7 +188,8 @@ impl Replica {
             let before = self.idle_state();
             tiebeam_world::sleep(after).await;
 
-            // The next core counts every entry of the log as durable, and wouldn't learn of a snapshot that is under way.
+            // The next core counts every entry of the log as durable, and wouldn't learn of a snapshot that is under
+            // way.
             if let Some(state) = before
                 && !self.shared.snapshots.is_building()
                 && !self.slot.is_used()

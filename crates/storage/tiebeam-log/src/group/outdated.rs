@@ -28,7 +28,8 @@ impl Replica {
         self.ask_peers(self.parts.node).await;
 
         let store = self.store();
-        let Some(lost) = lock(&self.disk_check).lost().filter(|lost| Some(*lost) > store.join_point()) else { return };
+        let is_after_join = |lost: &LogId| store.join_point().is_none_or(|join_point| *lost > join_point);
+        let Some(lost) = lock(&self.disk_check).lost().filter(is_after_join) else { return };
         // The core may write its vote at the same time once the replica takes part.
         let may_write = !self.takes_part.load(Ordering::Acquire);
         if may_write
@@ -75,7 +76,8 @@ impl Replica {
         lock(&self.disk_check).has_lost_synced_entry()
     }
 
-    /// Returns whether the disk named this replica as the only voter when it was opened, and it has found no peer since.
+    /// Returns whether the disk named this replica as the only voter when it was opened, and it has found no peer
+    /// since.
     pub(crate) fn has_only_disk(&self) -> bool {
         self.was_only_voter.load(Ordering::Acquire) && lock(&self.disk_check).lost().is_none()
     }
@@ -125,7 +127,8 @@ impl Replica {
         let store = self.store();
         let own = OwnLog { node: self.parts.node, vote: store.vote().ok().flatten(), last: self.last_entry() };
         // Earlier acknowledgements are those of a replica that this node has given up.
-        answer.acknowledged = answer.acknowledged.filter(|known| Some(known.entry) >= store.join_point());
+        answer.acknowledged =
+            answer.acknowledged.filter(|known| store.join_point().is_none_or(|join_point| known.entry >= join_point));
 
         tracing::debug!(
         group = %self.id,
@@ -156,5 +159,6 @@ impl Replica {
 /// Returns whether a follower that has accepted `append` has all that its leader and all earlier ones have committed.
 pub(super) fn brings_up_to_date(append: &AppendEntriesRequest<RaftTypes>) -> bool {
     let is_of_this_leader = |committed: &LogId| committed.committed_leader_id() == append.vote.leader_id();
-    append.leader_commit.filter(is_of_this_leader).is_some_and(|committed| append.last_log_id() >= Some(committed))
+    let is_reached = |committed: LogId| append.last_log_id().is_some_and(|last| last >= committed);
+    append.leader_commit.filter(is_of_this_leader).is_some_and(is_reached)
 }

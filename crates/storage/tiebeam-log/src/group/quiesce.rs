@@ -276,7 +276,8 @@ impl Replica {
         self.change_activity(|now| *now == Activity::Waking, Activity::Active, reason);
     }
 
-    /// Sends a request to all other members, and returns at the first answer. Returns false if all requests have failed.
+    /// Sends a request to all other members, and returns at the first answer. Returns false if all requests have
+    /// failed.
     pub(super) async fn reaches_another(&self, kind: Kind) -> bool {
         let others = self.other_members();
         let mut answers: FuturesUnordered<_> = others.iter().map(|node| self.ask(*node, kind, &[])).collect();

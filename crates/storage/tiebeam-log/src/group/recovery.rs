@@ -139,6 +139,8 @@ impl Replica {
         self.has_caught_up.load(Ordering::Acquire) && self.takes_part()
     }
 
+    /// Waits until this replica has applied what its leader requires and, if it is to hold the group, votes. A replica
+    /// that has a log gives up if no leader is heard in time; one without waits for a leader.
     async fn catch_up(&self, has_log: bool, recovery: &Recovery) {
         if !has_log {
             self.until_led().await;
@@ -217,9 +219,11 @@ impl Replica {
             }
 
             let answers = self.poll_others(Kind::Applied).await;
-            // Read after the poll, because Raft reports a new leader only after it has handled that leader's first append.
+            // Read after the poll, because Raft reports a new leader only after it has handled that leader's first
+            // append.
             let leader = self.leadership().leader;
-            // Only the leader's count is enough, since followers may lag. It often times out while it sends the backlog.
+            // Only the leader's count is enough, since followers may lag. It often times out while it sends the
+            // backlog.
             let is_slow_leader = |answer: &Result<_, TransportError>| match answer {
                 Err(TransportError::Timeout(node)) => leader.is_none_or(|leader| leader == *node),
                 _ => false,

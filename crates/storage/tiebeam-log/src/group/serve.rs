@@ -42,6 +42,8 @@ const PEEK_TIMEOUT: Duration = Duration::from_secs(2);
 const FETCH_TIMEOUT: Duration = Duration::from_secs(20);
 
 impl Replica {
+    /// Answers a request of another replica. The order of the arms matters: questions are answered even before this
+    /// replica takes part, and votes, snapshots and transfers are refused while its disk hangs.
     pub(crate) async fn serve_raft(&self, kind: Kind, from: NodeId, body: &[u8]) -> Result<Bytes, Refusal> {
         self.parts.recovery.check_serving()?;
         if matches!(kind, Kind::Append | Kind::Vote | Kind::PreVote | Kind::SnapshotChunk) {
@@ -114,7 +116,8 @@ impl Replica {
         encode_answer(answer)
     }
 
-    /// Returns the request for the core, unless this replica knows a reason against the candidate that the core doesn't.
+    /// Returns the request for the core, unless this replica knows a reason against the candidate that the core
+    /// doesn't.
     async fn admit_candidate(&self, candidacy: Candidacy) -> Result<VoteRequest<RaftTypes>, Refusal> {
         self.check_join_point(&candidacy)?;
         let candidate = NodeId(candidacy.vote.leader_id().node_id);
@@ -271,6 +274,8 @@ impl Replica {
         }
     }
 
+    /// Writes a chunk to the draft of a snapshot, and installs the snapshot after the last one. A chunk at offset 0
+    /// begins a new draft. The inner result is Raft's answer to the leader.
     async fn receive_chunk(
         &self,
         chunk: SnapshotChunk,

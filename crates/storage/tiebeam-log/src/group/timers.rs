@@ -50,9 +50,10 @@ impl Replica {
     /// Records an append of the leader of `term`. The election timeout begins when that leader's lease ends.
     pub(super) fn on_append(&self, term: u64, leader: NodeId) {
         if term >= self.leadership().term {
-            self.election_timer.restart_after(self.parts.config.election_timeout.1);
+            let (_, election_timeout_max) = self.parts.config.election_timeout;
+            self.election_timer.restart_after(election_timeout_max);
             self.election_timer.heard_leader.send_if_modified(|heard| {
-                let is_later = *heard < Some((term, leader));
+                let is_later = heard.is_none_or(|known| known < (term, leader));
                 if is_later {
                     *heard = Some((term, leader));
                 }

@@ -72,8 +72,8 @@ impl Groups {
         tiebeam_world::timeout(timeout, probe).map(|works| works.unwrap_or(false)).boxed()
     }
 
-    /// Waits until a call of the disk hangs, and describes it. It needs no [ticks](Groups::tick), so it also works while
-    /// the node stops.
+    /// Waits until a call of the disk hangs, and describes it. It needs no [ticks](Groups::tick), so it also works
+    /// while the node stops.
     pub async fn until_disk_hangs(&self) -> String {
         let mut watch = {
             let known = lock(&self.inner.disk_watch);
@@ -91,7 +91,8 @@ impl Groups {
     /// Returns the disk on which the replicas are.
     #[must_use]
     pub fn disk(&self) -> Arc<dyn Disk> {
-        Arc::clone(self.inner.snapshots.location().0)
+        let (disk, _) = self.inner.snapshots.location();
+        Arc::clone(disk)
     }
 
     pub(super) fn watch_disk(&self) {

@@ -58,7 +58,8 @@ impl Groups {
 
             let groups = self.clone();
             let log = move |group: GroupId| {
-                let store = Store::new(groups.inner.storage(group).0.group(group), 1);
+                let (wal, _) = groups.inner.storage(group);
+                let store = Store::new(wal.group(group), 1);
                 let (last, committed) = store.last_and_committed()?;
 
                 let is_unadmitted =

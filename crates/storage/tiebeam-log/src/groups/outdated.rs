@@ -33,8 +33,8 @@ impl Groups {
         self.select(Replica::has_outdated_disk)
     }
 
-    /// Returns the groups of which this node was the only voter, if its disk has gone back in time. Nothing can tell what
-    /// they have lost. `held` are the groups that the disk had at the node's start.
+    /// Returns the groups of which this node was the only voter, if its disk has gone back in time. Nothing can tell
+    /// what they have lost. `held` are the groups that the disk had at the node's start.
     #[must_use]
     pub fn outdated_without_peers(&self, held: &[GroupId]) -> Vec<GroupId> {
         let held: BTreeSet<GroupId> = held.iter().copied().collect();
@@ -49,7 +49,8 @@ impl Groups {
         groups
     }
 
-    /// Returns the groups whose replicas here have stopped, because they have committed entries that their leader lacks.
+    /// Returns the groups whose replicas here have stopped, because they have committed entries that their leader
+    /// lacks.
     #[must_use]
     pub fn in_conflict(&self) -> Vec<GroupId> {
         self.select(Replica::is_in_conflict)

@@ -23,8 +23,8 @@ impl Groups {
         lock(&self.inner.rules.learners).insert(group, learners);
     }
 
-    /// Stops the transfers by which the groups spread their leaders themselves, except for [`GroupId::META`]. The caller
-    /// does that with [`Groups::transfer_leadership_of`].
+    /// Stops the transfers by which the groups spread their leaders themselves, except for [`GroupId::META`]. The
+    /// caller does that with [`Groups::transfer_leadership_of`].
     pub fn leave_leaders_to_caller(&self) {
         self.inner.rules.caller_spreads_leaders.store(true, Ordering::Relaxed);
     }

@@ -67,13 +67,18 @@ impl Groups {
     }
 }
 
-/// Finishes the removals that a crash has interrupted. This blocks, so that [`Groups::stored`] never lists these groups.
+/// Finishes the removals that a crash has interrupted. This blocks, so that [`Groups::stored`] never lists these
+/// groups.
 pub(super) fn finish_interrupted(wal: &Wal, snapshots: &SnapshotStore) {
     for group in wal.groups().into_iter().filter(|group| has_tombstone(wal, *group)) {
         // The write isn't awaited: if it is lost, so are all later ones, and the next start repeats it.
         let remove_log = |()| wal.group(group).remove(drop).map_err(io::Error::other);
         if let Err(error) = remove_snapshots(snapshots, group).and_then(remove_log) {
-            tracing::warn!(%group, error = error_chain(&error), "interrupted removal of a replica can't be finished yet");
+            tracing::warn!(
+                %group,
+                error = error_chain(&error),
+                "interrupted removal of a replica can't be finished yet"
+            );
         }
     }
 }

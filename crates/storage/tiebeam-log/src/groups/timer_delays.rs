@@ -20,7 +20,8 @@ const BUSY_PERCENT: u32 = 20;
 /// How many times shorter the delays of a successor are.
 const SUCCESSOR_FACTOR: u32 = 4;
 
-/// The longest time until the next timer: after a punctual one, so that an idle node wakes rarely, and after a late one.
+/// The longest time until the next timer: after a punctual one, so that an idle node wakes rarely, and after a late
+/// one.
 const INTERVAL_WHILE_PUNCTUAL: Duration = Duration::from_secs(2);
 const INTERVAL_WHILE_LATE: Duration = Duration::from_millis(500);
 

@@ -74,7 +74,11 @@ impl GuardedDisk {
             state.segments.insert(path.to_owned());
         }
         if let Err(error) = self.pin(path) {
-            tracing::debug!(path = %path.display(), %error, "segment can't be opened again, so only its name is guarded");
+            tracing::debug!(
+                path = %path.display(),
+                %error,
+                "segment can't be opened again, so only its name is guarded"
+            );
         }
     }
 

@@ -1,6 +1,7 @@
 //! Keeps the end of a large entry, its *blob*, in a file that holds only blobs of the same group.
 //!
-//! The group's owner can give that file a second name, and so keeps the blobs beyond a purge without writing them again.
+//! The group's owner can give that file a second name, and so keeps the blobs beyond a purge without writing them
+//! again.
 
 use std::path::PathBuf;
 

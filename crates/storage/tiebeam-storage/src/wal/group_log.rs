@@ -178,7 +178,8 @@ impl GroupLog {
         })
     }
 
-    /// Is pending while the queue of the log is full; see [`Wal::never_block_callers`](super::Wal::never_block_callers).
+    /// Is pending while the queue of the log is full; see
+    /// [`Wal::never_block_callers`](super::Wal::never_block_callers).
     pub fn poll_room(&self, cx: &Context<'_>) -> Poll<()> {
         self.shared.queue.poll_room(cx)
     }

@@ -130,6 +130,8 @@ fn run(first: Location, rest: &[EntrySource]) -> Vec<Location> {
     run
 }
 
+/// Reads the records at `run`, which lie in one segment, with a single call. Verifies them, and adds them to `entries`
+/// as the entries from index `first` on.
 fn load_run(
     group: &Group,
     shared: &OpenLog,

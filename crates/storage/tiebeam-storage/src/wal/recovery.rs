@@ -127,6 +127,7 @@ impl Recovery<'_> {
         Ok(names.iter().filter_map(|name| parse(name)).collect())
     }
 
+    /// Replays the segment `seq`, and notes a torn tail. The segment becomes `self.last`, unless it was never used.
     fn scan(&mut self, seq: u64, is_last: bool) -> Result<(), OpenError> {
         let path = self.path(seq);
         let file = self.disk.open(&path).map_err(|source| self.io("open", path.clone(), source))?;
@@ -210,6 +211,7 @@ impl Recovery<'_> {
         })
     }
 
+    /// Makes the last segment durable, or starts the first if there is none, and returns the log that was recovered.
     fn finish(self, groups: BTreeMap<GroupId, GroupState>) -> Result<RecoveredLog, OpenError> {
         let dir = self.dir;
         let disk = self.disk;

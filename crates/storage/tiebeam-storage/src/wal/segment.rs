@@ -56,7 +56,8 @@ impl Segment {
         self.file.write_at(batch, self.len)?;
         let mut at = self.len + batch.len() as u64;
         let end = at + self.padding(batch.len() as u64);
-        // After one large write, Linux would cache the step in one piece, and count all of it as written with each batch.
+        // After one large write, Linux would cache the step in one piece, and count all of it as written with each
+        // batch.
         while at < end {
             let next = (at + 1).next_multiple_of(PAGE.len() as u64).min(end);
             self.file.write_at(&PAGE[..(next - at) as usize], at)?;

@@ -153,7 +153,7 @@ impl Writer {
     }
 
     fn close(&mut self) -> Result<(), WriteError> {
-        self.write_records(0, |records| {
+        self.write_to_current_segment(|records| {
             records.push(RecordKind::Closed, GroupId(0), 0, b"");
         })?;
         self.trim()?;
@@ -213,8 +213,13 @@ impl Writer {
         Ok(locations)
     }
 
+    /// Writes and syncs the records that `fill` adds, and never starts a new segment for them.
+    fn write_to_current_segment(&mut self, fill: impl FnOnce(&mut BatchBuilder)) -> Result<(), WriteError> {
+        self.write_records(0, fill)
+    }
+
     /// Writes and syncs the records that `fill` adds. Starts a new segment first if the current one has no room for
-    /// `bytes`. The log's own short records pass 0 and never start a segment.
+    /// `bytes`, unless that is 0.
     fn write_records(&mut self, bytes: u64, fill: impl FnOnce(&mut BatchBuilder)) -> Result<(), WriteError> {
         let is_full = self.current.len + self.blob_bytes + bytes > self.shared.config.segment_bytes_max
             && !self.current.has_only_checkpoint();
@@ -401,7 +406,7 @@ impl Writer {
             return Ok(());
         }
 
-        self.write_records(0, |records| {
+        self.write_to_current_segment(|records| {
             for seq in &segments {
                 records.push(RecordKind::SegmentDropped, GroupId(0), *seq, b"");
             }

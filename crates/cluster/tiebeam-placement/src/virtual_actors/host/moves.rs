@@ -56,7 +56,13 @@ impl KindHost {
             match (handover.import)(activation.clone(), starter.clone(), state).await {
                 Ok(pid) => return Ok(pid),
                 Err(reason) => {
-                    tracing::error!(kind, key, version, %reason, "virtual actor can't import its state: it starts anew");
+                    tracing::error!(
+                        kind,
+                        key,
+                        version,
+                        %reason,
+                        "virtual actor can't import its state: it starts anew"
+                    );
                     // The text of the reason may contain secrets.
                     self.report_lost(node, key, "its import has failed");
                 }

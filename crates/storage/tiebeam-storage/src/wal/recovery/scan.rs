@@ -133,6 +133,8 @@ impl<'a> Scanner<'a> {
         is_last && (follows || self.seq == 1)
     }
 
+    /// Checks that this segment continues the log, and advances `replay` to its first batch. Batches may be missing
+    /// only if the segment `before` it is gone.
     fn check_header(
         &self,
         header: &SegmentHeader,

@@ -114,13 +114,15 @@ impl Writer {
         Ok(())
     }
 
+    /// Writes the entries of `batch` to the current segment, and only then points their locations there and releases
+    /// the former ones.
     fn write_moved(&mut self, batch: &[Moved<'_>]) -> Result<(), WriteError> {
         if batch.is_empty() {
             return Ok(());
         }
 
         let mut offsets = Vec::with_capacity(batch.len());
-        self.write_records(0, |records| {
+        self.write_to_current_segment(|records| {
             for Moved { group, entry, .. } in batch {
                 offsets.push(records.push(RecordKind::Moved, group.id, entry.index, &entry.payload));
             }
@@ -134,6 +136,7 @@ impl Writer {
             let mut state = group.lock();
             let at = position(entry, state.located_purged);
             state.located[at] = moved;
+            // The new record holds the whole payload, so a blob that the entry had is no longer needed.
             self.blob_files.release(state.blobs.remove(&entry.index));
             self.usage.add(segment, [&moved]);
         }
