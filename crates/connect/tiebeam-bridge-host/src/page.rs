@@ -7,11 +7,12 @@ use tiebeam_api::bridge::{BridgeState, BridgeView};
 use tiebeam_api::operations::{
     DeleteBridge, GetBridge, GetBridgeSpec, ListBridges, PauseBridge, RedriveBridge, ResumeBridge,
 };
-use tiebeam_dashboard::elements::{Tone, count, dead_letters, empty, lost, state, time, unknown};
+use tiebeam_dashboard::elements::{Tone, count, empty, lost, state, time, unknown};
 use tiebeam_dashboard::{
     Actions, Address, Component, Context, Done, Group, Page, PageError, Pages, View, link, resource,
 };
 use tiebeam_declared::Store;
+use tiebeam_topic_host::elements::dead_letters;
 
 const NOTICES: &[(&str, &str)] =
     &[("bridge-paused", "The bridge is paused."), ("bridge-resumed", "The bridge is resumed.")];

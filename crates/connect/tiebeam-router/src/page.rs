@@ -5,11 +5,12 @@ use maud::{Markup, html};
 use tiebeam_admin::Access;
 use tiebeam_api::operations::{DeleteRoute, GetRoute, GetRouteSpec, ListRoutes, PauseRoute, RedriveRoute, ResumeRoute};
 use tiebeam_api::route::{RouteState, RouteView};
-use tiebeam_dashboard::elements::{Tone, count, dead_letters, empty, lost, state, time, unknown};
+use tiebeam_dashboard::elements::{Tone, count, empty, lost, state, time, unknown};
 use tiebeam_dashboard::{
     Actions, Address, Component, Context, Done, Group, Page, PageError, Pages, View, link, resource,
 };
 use tiebeam_declared::Store;
+use tiebeam_topic_host::elements::dead_letters;
 
 const NOTICES: &[(&str, &str)] =
     &[("route-paused", "The route is paused."), ("route-resumed", "The route is resumed.")];

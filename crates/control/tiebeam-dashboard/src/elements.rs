@@ -3,7 +3,6 @@
 use maud::{Markup, Render, html};
 use tiebeam_api::{ClusterView, LossView};
 
-use crate::address::link;
 use crate::ordered_json::OrderedJson;
 
 /// The maximum number of characters of a value in a table; the value's own page shows all of it.
@@ -229,19 +228,6 @@ pub fn tabs(pages: &[(&str, &str)], current: &str) -> Markup {
 /// Renders a field of a form that has one of `choices`.
 pub fn choice(label: &str, name: &str, choices: &[&str], current: &str) -> Markup {
     html! { label { (label) select name=(name) { @for word in choices { option selected[*word == current] { (word) } } } } }
-}
-
-/// Renders a number of dead letters, linked to their topic if there are any.
-pub fn dead_letters(letters: Option<u64>, topic: &str) -> Markup {
-    match letters {
-        Some(letters @ 1..) => html! { a href=(link("topic", &[("name", topic)])) { (count(letters)) } },
-        _ => letters.map_or_else(unknown, count),
-    }
-}
-
-/// Links to a topic.
-pub fn topic_link(topic: &str) -> Markup {
-    html! { a href=(link("topic", &[("name", topic)])) { (topic) } }
 }
 
 #[cfg(test)]

@@ -3,13 +3,13 @@
 use maud::{Markup, html};
 use tiebeam_api::{GroupHealth, HealthProblem, ProblemKind, ReplicaHealth, ReplicaState};
 
-use crate::elements::{Nodes, Tone, finding, state, topic_link};
+use crate::elements::{Nodes, Tone, finding, state};
 use crate::problems::folded;
 
-/// Lists problems of Raft groups, each with what to do, and with a link to the topic beside it.
-pub fn problems<'a>(problems: impl Iterator<Item = (&'a HealthProblem, Option<&'a str>)>) -> Markup {
-    folded(problems.map(|(HealthProblem { kind, what, hint, .. }, topic)| {
-        let advice = html! { "What to do: " (hint) @if let Some(topic) = topic { " · " (topic_link(topic)) } };
+/// Lists problems of Raft groups, each with what to do.
+pub fn problems<'a>(problems: impl Iterator<Item = &'a HealthProblem>) -> Markup {
+    folded(problems.map(|HealthProblem { kind, what, hint, .. }| {
+        let advice = html! { "What to do: " (hint) };
         (*kind, finding(tone(*kind), &kind.to_string(), what, advice))
     }))
 }
@@ -64,7 +64,7 @@ mod tests {
     fn many_offline_topics_do_not_hide_the_node_that_is_down() {
         let groups: Vec<_> = (0..10).map(|id| ExpectedGroup::of_topic(id, &format!("t{id}"), 0, [2])).collect();
         let report = Report::new(view(&[core(2, None)]), &groups);
-        let html = problems(report.health.problems.iter().map(|problem| (problem, None))).into_string();
+        let html = problems(report.health.problems.iter()).into_string();
         let (shown, folded) = html.split_once("7 more problems").expect("the others are folded");
         assert!(shown.contains("core-2 is down") && shown.contains("t2/0") && folded.contains("t9/0"), "{html}");
     }

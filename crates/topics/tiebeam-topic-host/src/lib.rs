@@ -29,6 +29,8 @@ mod dead_letters;
 mod declared_settings;
 mod delays;
 mod directories;
+#[cfg(feature = "dashboard")]
+pub mod elements;
 mod expected;
 mod fetch_service;
 mod flow_metrics;

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use maud::{Markup, html};
-use tiebeam_dashboard::elements::{Tone, count, grouped, pager, parse_time, state, topic_link, unknown};
+use tiebeam_dashboard::elements::{Tone, count, grouped, pager, parse_time, state, unknown};
 use tiebeam_dashboard::{Address, Context, Done, Fields, PageError, View, link};
 use tiebeam_topics::loss::Reader;
 use tiebeam_topics::{GroupError, Start, Topics};
@@ -12,6 +12,7 @@ use tiebeam_topics::{GroupError, Start, Topics};
 use super::partition::{Partition, partitions_of, select};
 use super::records::read_error;
 use super::topics::{OPTIONAL_TIMEOUT, find, topic_error};
+use crate::elements::topic_link;
 use crate::loss_views::{self, Losses};
 use crate::seek::cursor_at;
 

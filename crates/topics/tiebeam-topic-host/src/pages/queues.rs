@@ -5,15 +5,14 @@ use maud::{Markup, html};
 use tiebeam_admin::Access;
 use tiebeam_api::operations::{CreateQueue, DeleteQueue, GetQueue, ListQueues, RedriveQueue};
 use tiebeam_api::{JobCountsView, QueueChange, QueueView};
-use tiebeam_dashboard::elements::{
-    Tone, count, dead_letters, duration, empty, grouped, lost, state, tile, topic_link, unknown,
-};
+use tiebeam_dashboard::elements::{Tone, count, duration, empty, grouped, lost, state, tile, unknown};
 use tiebeam_dashboard::{
     Actions, Address, Component, Context, Done, Fields, Group, Page, PageError, View, link, resource,
 };
 use tiebeam_topics::group::dead_letter_topic;
 
 use super::topics::OPTIONAL_TIMEOUT;
+use crate::elements::{dead_letters, topic_link};
 
 pub(super) fn list_page() -> Page {
     Page::new("queues", Access::VIEWER, |context, at| list(context, at).boxed())

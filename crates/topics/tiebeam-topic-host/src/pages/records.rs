@@ -2,7 +2,7 @@
 
 use maud::{Markup, html};
 use tiebeam_admin::Problem;
-use tiebeam_dashboard::elements::{data, empty, excerpt, grouped, pager, time, topic_link, unknown};
+use tiebeam_dashboard::elements::{data, empty, excerpt, grouped, pager, time, unknown};
 use tiebeam_dashboard::{Address, Done, PageError, link};
 use tiebeam_topics::batch::{Header, Record};
 use tiebeam_topics::group::{
@@ -13,6 +13,7 @@ use tiebeam_topics::{Cursor, Offset, Page, ReadError, ReadOptions, Start, Topics
 
 use super::partition::{Partition, select};
 use super::topics::{OPTIONAL_TIMEOUT, topic_error};
+use crate::elements::topic_link;
 use crate::operations::selection::{RecordFilter, decode_records};
 
 /// The maximum number of records of a page.

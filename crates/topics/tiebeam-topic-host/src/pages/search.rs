@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use maud::{Markup, html};
-use tiebeam_dashboard::elements::{grouped, parse_time, topic_link};
+use tiebeam_dashboard::elements::{grouped, parse_time};
 use tiebeam_dashboard::{Address, Context, PageError, View, link};
 use tiebeam_topics::batch::Record;
 use tiebeam_topics::catalog::TopicMeta;
@@ -16,6 +16,7 @@ use tiebeam_wire::Instant;
 use super::partition::{Partition, partitions_of, select};
 use super::records;
 use super::topics::find;
+use crate::elements::topic_link;
 
 /// The number of matches after which a request stops.
 const MATCHES_MAX: usize = 50;

@@ -42,7 +42,7 @@ pub(super) async fn detail(topics: Topics, context: &Context, address: &Address)
 
     let problems = report.health.problems.iter().filter(|problem| problem.topic.as_deref() == Some(name));
     Ok(page
-        .part("problems", health::problems(problems.map(|problem| (problem, None))))
+        .part("problems", health::problems(problems))
         .part("reader-problems", of_readers)
         .part("totals", totals(name, &report))
         .part("charts", html! { div.charts { (traffic::topic_charts(context.history(), name)) } })

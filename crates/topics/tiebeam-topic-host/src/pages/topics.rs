@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use maud::{Markup, html};
 use tiebeam_api::{PartitionStatus, TopicHealth};
-use tiebeam_dashboard::elements::{Tone, decimal, duration, empty, grouped, pager, size, state, topic_link, unknown};
+use tiebeam_dashboard::elements::{Tone, decimal, duration, empty, grouped, pager, size, state, unknown};
 use tiebeam_dashboard::report::Report;
 use tiebeam_dashboard::{Address, Component, Context, PageError, View, health, link};
 use tiebeam_topics::Topics;
@@ -16,6 +16,7 @@ use tiebeam_topics::settings::TopicConfig;
 use super::lag::lags;
 use super::partition::reported_topic;
 use super::traffic;
+use crate::elements::topic_link;
 
 /// The maximum number of topics of a page.
 const ROWS_MAX: usize = 100;
