@@ -223,6 +223,8 @@ fn find_one<'a>(segments: &[Segment], root: &'a Value) -> Result<&'a Value, Path
     Ok(value)
 }
 
+/// Returns `root` with `value` at the segments after the first `done`, which have led to `root`. Missing fields are
+/// created as objects; missing items of arrays are errors.
 fn put(segments: &[Segment], done: usize, root: Value, value: Value) -> Result<Value, PathError> {
     let Some(segment) = segments.get(done) else { return Ok(value) };
 

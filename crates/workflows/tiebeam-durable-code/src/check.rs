@@ -10,7 +10,8 @@ use crate::limits::{
 };
 
 impl Outcome {
-    /// Checks that this crate's own code could have returned the outcome for `job`. Returns about how many bytes it has.
+    /// Checks that this crate's own code could have returned the outcome for `job`. Returns about how many bytes it
+    /// has.
     ///
     /// # Errors
     /// The first rule that it breaks.

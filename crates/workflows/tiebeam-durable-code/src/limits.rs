@@ -9,8 +9,8 @@ pub const NAME_BYTES_MAX: usize = 128;
 /// method fails.
 pub const KEY_BYTES_MAX: usize = 512;
 
-/// Largest state, row, event, record, reply or arguments of a method, in bytes of JSON. If exceeded: the call is refused,
-/// or the method fails.
+/// Largest state, row, event, record, reply or arguments of a method, in bytes of JSON. If exceeded: the call is
+/// refused, or the method fails.
 pub const VALUE_BYTES_MAX: usize = 256 * 1024;
 
 /// Largest size of the effects of one method, in bytes. Each counts its JSON, three times its names, and 128 bytes. If

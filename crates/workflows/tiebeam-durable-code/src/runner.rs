@@ -61,6 +61,8 @@ struct Runner<A> {
     bytes: usize,
 }
 
+/// Runs the inputs of `job` in order, until one ends the job or the results exceed [`JOB_BYTES`]. Returns the outcome
+/// and about how many bytes it has.
 fn run<A: Durable>(job: Job, source: Option<RowSource>) -> (Outcome, usize) {
     let mut outcome = Outcome::default();
     match catch(|| rebuild::<A>(&job)).unwrap_or_else(|stop| Err(stop.into_mismatch("its events can't be folded"))) {

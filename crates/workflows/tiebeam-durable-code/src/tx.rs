@@ -40,7 +40,8 @@ pub(crate) struct Transaction {
     pub(crate) rows: StoredRows,
 }
 
-/// Names a workflow whose input is an `I`: the constant of `#[workflow]`, a `Workflow`, or as text a deployed definition.
+/// Names a workflow whose input is an `I`: the constant of `#[workflow]`, a `Workflow`, or as text a deployed
+/// definition.
 pub trait WorkflowName<I> {
     /// Returns the name.
     fn name(&self) -> &str;
@@ -84,8 +85,8 @@ impl<A: Durable> Tx<A> {
         self
     }
 
-    /// Folds the events of a test into `actor`, as a commit does. Returns the effects, and begins anew with the rows that
-    /// were written.
+    /// Folds the events of a test into `actor`, as a commit does. Returns the effects, and begins anew with the rows
+    /// that were written.
     pub fn commit_test(&mut self, actor: &mut A) -> Effects {
         let effects = self.inner.take_effects();
         for (event, fold) in effects.events.iter().zip(A::FOLD.into_iter().cycle()) {
@@ -134,8 +135,8 @@ impl<A: Durable> Tx<A> {
         Envelope::new(&mut self.inner, Receiver::Actor(to)).into()
     }
 
-    /// Begins a timer that calls a method of this actor once: `tx.timer("expiry", HOUR).expire()`. It replaces the timer
-    /// with the same name.
+    /// Begins a timer that calls a method of this actor once: `tx.timer("expiry", HOUR).expire()`. It replaces the
+    /// timer with the same name.
     #[must_use = "call the method that is to handle the timer"]
     pub fn timer(&mut self, name: impl Into<String>, delay: Duration) -> A::Sender<'_> {
         self.inner.timer(name.into(), millis(delay), None).into()
@@ -156,8 +157,8 @@ impl<A: Durable> Tx<A> {
         self.inner.effects.timers.insert(name, None);
     }
 
-    /// Publishes `value` as JSON, with the key of this actor. The topic gets it exactly once. If the topic doesn't exist,
-    /// the record waits for it.
+    /// Publishes `value` as JSON, with the key of this actor. The topic gets it exactly once. If the topic doesn't
+    /// exist, the record waits for it.
     pub fn publish<T: Serialize + ?Sized>(&mut self, topic: impl Into<String>, value: &T) {
         self.publish_with_key(topic, self.key().to_owned(), value);
     }
@@ -221,7 +222,8 @@ impl<A: Durable> Tx<A> {
     /// Deletes this actor when the method has returned, with its state, rows, events and timers. Its messages, records
     /// and workflows are still sent. A later call finds the default state.
     ///
-    /// Changes of the state are deleted too, also later ones. Writing a row or setting a timer afterwards fails the method.
+    /// Changes of the state are deleted too, also later ones. Writing a row or setting a timer afterwards fails the
+    /// method.
     pub const fn delete(&mut self) {
         self.inner.effects.deletes = true;
     }
@@ -251,7 +253,8 @@ impl Transaction {
         self.bytes += self.actor.effect_bytes(names, value_bytes);
         assert!(
             self.bytes <= EFFECTS_BYTES_MAX,
-            "the effects of one method exceed {EFFECTS_BYTES_MAX} bytes; hint: continue in a message to the actor itself"
+            "the effects of one method exceed {EFFECTS_BYTES_MAX} bytes; \
+             hint: continue in a message to the actor itself"
         );
     }
 }

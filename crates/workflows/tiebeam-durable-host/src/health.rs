@@ -38,6 +38,8 @@ pub(crate) async fn stop_obstacles(
     Ok(endangered.into_iter().map(describe).collect())
 }
 
+/// Finds dead letters, kinds whose code no node has, and blocked outboxes. Missing code isn't reported for a kind for
+/// which `may_be_restarting` is true.
 fn problems(overview: Overview, may_be_restarting: impl Fn(&str) -> bool) -> Vec<ClusterProblem> {
     let mut problems = Vec::new();
     for KindView { kind, actors, messages, timers, dead_letters, nodes } in overview.kinds {

@@ -42,12 +42,14 @@ impl DurableHost {
         codes: Codes,
         clients: (DurableActors, Workflows, OpenProducer),
     ) -> Self {
-        let client = clients.0.clone();
+        let (client, ..) = &clients;
+        let client = client.clone();
         let resources = context.resources.clone();
         let node = context.cluster.node().0;
         let overload =
             move || resources.admit().err().map(|error| format!("node {node} is overloaded: {}", error.alarm));
-        let core = replicas.map(|of| (of, Engines::new(context.cluster.clone(), codes.clone(), clients, overload)));
+        let core = replicas
+            .map(|replicas| (replicas, Engines::new(context.cluster.clone(), codes.clone(), clients, overload)));
         let code_hosts = CodeHosts::new(context.cluster.clone(), HOSTS_SCOPE);
         Self { context: context.clone(), client, codes, code_hosts, core }
     }
@@ -67,7 +69,10 @@ impl Subsystem for DurableHost {
             let core = core.clone();
             all.child(task(&partition.to_string(), move || {
                 let (replicas, engines) = core.clone();
-                async move { replicas.while_open(workflow_group(partition), |group| engines.run(partition, group)).await }
+                async move {
+                    let group = workflow_group(partition);
+                    replicas.while_open(group, |group| engines.run(partition, group)).await
+                }
             }));
         }
         branch.subtree(&all);

@@ -85,8 +85,8 @@ fn json(value: &Value) -> Markup {
 }
 
 fn outboxes(overview: &Overview) -> Markup {
-    html! { @for of in &overview.outboxes { @if let Some(problem) = &of.problem {
-        (finding(Tone::Warning, "waiting", &format!("{} effects wait for {}", grouped(of.waiting), of.to), problem))
+    html! { @for outbox in &overview.outboxes { @if let Some(problem) = &outbox.problem {
+        (finding(Tone::Warning, "waiting", &format!("{} effects wait for {}", grouped(outbox.waiting), outbox.to), problem))
     } } }
 }
 
@@ -99,10 +99,10 @@ fn kind_table(overview: &Overview) -> Markup {
     }
     html! { div.scroll { table {
         thead { tr { th { "Kind" } th.n { "Actors" } th.n { "Messages" } th.n { "Timers" } th.n { "Dead letters" } th { "Code" } } }
-        tbody { @for of in &overview.kinds { tr data-key=(of.kind) {
-            td { a href=(kind_link(&of.kind)) { (of.kind) } }
-            @for number in [of.actors, of.messages, of.timers, of.dead_letters] { td.n { (count(number)) } }
-            td { @match of.nodes.len() { 0 => (state(Tone::Warning, "on no node")), 1 => "on 1 node", nodes => { "on " (nodes) " nodes" } } }
+        tbody { @for kind in &overview.kinds { tr data-key=(kind.kind) {
+            td { a href=(kind_link(&kind.kind)) { (kind.kind) } }
+            @for number in [kind.actors, kind.messages, kind.timers, kind.dead_letters] { td.n { (count(number)) } }
+            td { @match kind.nodes.len() { 0 => (state(Tone::Warning, "on no node")), 1 => "on 1 node", nodes => { "on " (nodes) " nodes" } } }
         } } }
     } } }
 }
@@ -113,9 +113,9 @@ fn actor_table(kind: &str, actors: &[ActorSummary]) -> Markup {
     }
     html! { div.scroll { table {
         thead { tr { th { "Key" } th.n { "Version" } th.n { "State" } th.n { "Events" } th { "Changed" } } }
-        tbody { @for of in actors { tr data-key=(of.key) {
-            td { a href=(actor_link(kind, &of.key, None)) { (of.key) } }
-            td.n { (of.version) } td.n { (size(of.bytes)) } td.n { (count(of.event_count)) } td { (time(of.changed_ms)) }
+        tbody { @for actor in actors { tr data-key=(actor.key) {
+            td { a href=(actor_link(kind, &actor.key, None)) { (actor.key) } }
+            td.n { (actor.version) } td.n { (size(actor.bytes)) } td.n { (count(actor.event_count)) } td { (time(actor.changed_ms)) }
         } } }
     } } }
 }
@@ -126,14 +126,14 @@ fn dead_letters(kind: &str, letters: &[DeadLetter]) -> Markup {
         h2 { "Dead letters" }
         div.scroll { table {
             thead { tr { th { "Actor" } th { "Message" } th { "Error" } th { "Since" } th { "Actions" } } }
-            tbody { @for of in letters { tr data-key=(of.id) {
-                td { a href=(actor_link(kind, &of.key, None)) { (of.key) } }
-                td { (of.what) (json(&of.data)) } td { (of.error) } td { (time(of.at_ms)) }
+            tbody { @for letter in letters { tr data-key=(letter.id) {
+                td { a href=(actor_link(kind, &letter.key, None)) { (letter.key) } }
+                td { (letter.what) (json(&letter.data)) } td { (letter.error) } td { (time(letter.at_ms)) }
                 td { div.actions {
-                    details data-key="retry" { summary { "Retry…" } form method="post" action=(action(of.id, "retry")) {
+                    details data-key="retry" { summary { "Retry…" } form method="post" action=(action(letter.id, "retry")) {
                         p { "The actor gets it after the messages that wait." } button.main { "Retry" }
                     } }
-                    details data-key="discard" { summary { "Discard…" } form method="post" action=(action(of.id, "discard")) {
+                    details data-key="discard" { summary { "Discard…" } form method="post" action=(action(letter.id, "discard")) {
                         p { "The actor will never get this message." } button.danger { "Discard" }
                     } }
                 } }
@@ -165,7 +165,7 @@ fn messages(actor: &ActorView) -> Markup {
         h2 { "Waiting messages " span.soft { "(" (grouped(actor.message_count)) ")" } }
         div.scroll { table {
             thead { tr { th { "Message" } th { "Attempts" } } }
-            tbody { @for of in &actor.messages { tr { (message_cells(of)) } } }
+            tbody { @for message in &actor.messages { tr { (message_cells(message)) } } }
         } }
     } }
 }
@@ -175,9 +175,9 @@ fn timers(actor: &ActorView) -> Markup {
         h2 { "Timers" }
         div.scroll { table {
             thead { tr { th { "Name" } th { "Due" } th { "Every" } th { "Message" } th { "Attempts" } } }
-            tbody { @for of in &actor.timers { tr data-key=(of.name) {
-                td { (of.name) } td { (time(of.due_ms)) } td { (of.period_ms.map(duration).unwrap_or_default()) }
-                (message_cells(&of.message))
+            tbody { @for timer in &actor.timers { tr data-key=(timer.name) {
+                td { (timer.name) } td { (time(timer.due_ms)) } td { (timer.period_ms.map(duration).unwrap_or_default()) }
+                (message_cells(&timer.message))
             } } }
         } }
     } }
@@ -190,7 +190,7 @@ fn rows(actor: &ActorView) -> Markup {
         h2 { "Rows" }
         div.scroll { table {
             thead { tr { th { "Key" } th { "Value" } } }
-            tbody { @for of in &actor.rows { tr data-key=(of.key) { td { (of.key) } td { (json(&of.value)) } } } }
+            tbody { @for row in &actor.rows { tr data-key=(row.key) { td { (row.key) } td { (json(&row.value)) } } } }
         } }
         (pager(None, next))
     } }
@@ -203,8 +203,8 @@ fn history(actor: &ActorView) -> Markup {
         h2 { "History " span.soft { "(" (grouped(actor.event_count)) ")" } }
         div.scroll { table {
             thead { tr { th.n { "Number" } th { "Time" } th { "Event" } } }
-            tbody { @for of in &actor.events { tr data-key=(of.number) {
-                td.n { (grouped(of.number)) } td { (time(of.at_ms)) } td { (json(&of.event)) }
+            tbody { @for event in &actor.events { tr data-key=(event.number) {
+                td.n { (grouped(event.number)) } td { (time(event.at_ms)) } td { (json(&event.event)) }
             } } }
         } }
         (pager(None, older))

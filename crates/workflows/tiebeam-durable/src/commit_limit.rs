@@ -1,7 +1,7 @@
 //! Limits the concurrent commits of a node while tokio's worker threads are saturated.
 //!
-//! An entry of the log costs as much processor time as several calls. More commits at once don't help a node that is short
-//! of that time, but larger batches do, and a batch grows while it waits for a permit.
+//! An entry of the log costs as much processor time as several calls. More commits at once don't help a node that is
+//! short of that time, but larger batches do, and a batch grows while it waits for a permit.
 
 use std::pin::pin;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -119,7 +119,11 @@ impl Database {
     }
 
     pub(crate) fn full_outboxes(&self) -> Vec<Destination> {
-        self.outboxes.iter().filter(|(_, of)| of.end - of.first >= OUTBOX_MAX).map(|(to, _)| to.clone()).collect()
+        self.outboxes
+            .iter()
+            .filter(|(_, outbox)| outbox.end - outbox.first >= OUTBOX_MAX)
+            .map(|(to, _)| to.clone())
+            .collect()
     }
 
     /// Returns the number of a new actor.
@@ -233,7 +237,10 @@ impl Database {
         let end = first + messages.len() as u64;
         if end > expected {
             // A sender never leaves a gap. A recovery from a lost majority may, and then the rest must go on.
-            (first..).zip(messages).filter(|(number, _)| *number >= expected).for_each(|(_, of)| self.receive(of));
+            (first..)
+                .zip(messages)
+                .filter(|(number, _)| *number >= expected)
+                .for_each(|(_, message)| self.receive(message));
             self.rows.put(key, &end);
         }
     }
@@ -323,29 +330,29 @@ impl Database {
 
     /// Returns up to `count` mailboxes and timers of a kind that are due and weren't returned before.
     pub(crate) fn take_due(&mut self, kind: &str, count: usize) -> Vec<(ActorId, Stored)> {
-        let (Some(of), prefix) = (self.kinds.get_mut(kind), Key::of(DUE).text(kind)) else { return Vec::new() };
-        let (rows, is_last) = self.rows.scan::<String>(&prefix, &of.cursor, (count, usize::MAX));
-        of.due_ms = if is_last { i64::MAX } else { 0 };
+        let (Some(kind_state), prefix) = (self.kinds.get_mut(kind), Key::of(DUE).text(kind)) else { return Vec::new() };
+        let (rows, is_last) = self.rows.scan::<String>(&prefix, &kind_state.cursor, (count, usize::MAX));
+        kind_state.due_ms = if is_last { i64::MAX } else { 0 };
         let mut due = Vec::new();
         for (key, actor) in rows {
             let due_ms = key.number_after(&prefix).cast_signed();
             if due_ms > self.now_ms {
-                of.due_ms = due_ms;
+                kind_state.due_ms = due_ms;
                 break;
             }
             let name = key.text_after(&prefix, 2);
             due.push((ActorId::new(kind, actor), if name.is_empty() { Stored::Mailbox } else { Stored::Timer(name) }));
-            of.cursor = key.successor();
+            kind_state.cursor = key.successor();
         }
         due
     }
 
     /// Makes [`Database::take_due`] find the work from `key` on again, and look for it at `due_ms`.
     pub(crate) fn rescan(&mut self, kind: &str, key: Key, due_ms: i64) {
-        if let Some(of) = self.kinds.get_mut(kind) {
-            of.due_ms = of.due_ms.min(due_ms);
-            if key < of.cursor {
-                of.cursor = key;
+        if let Some(kind_state) = self.kinds.get_mut(kind) {
+            kind_state.due_ms = kind_state.due_ms.min(due_ms);
+            if key < kind_state.cursor {
+                kind_state.cursor = key;
             }
         }
     }

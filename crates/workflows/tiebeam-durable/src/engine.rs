@@ -1,8 +1,8 @@
 //! Runs the actors of a partition while this node leads it.
 //!
-//! One task does all of it, in rounds: it takes requests and due work, runs jobs, and collects their changes. One batch is
-//! committed at a time, and meanwhile the next one grows. On a saturated node it may also wait for a permit. Any failure of
-//! a commit ends the run, and the next one begins with the committed rows, as after a change of the leader.
+//! One task does all of it, in rounds: it takes requests and due work, runs jobs, and collects their changes. One batch
+//! is committed at a time, and meanwhile the next one grows. On a saturated node it may also wait for a permit. Any
+//! failure of a commit ends the run, and the next one begins with the committed rows, as after a change of the leader.
 
 mod commit;
 mod fingerprint;
@@ -108,7 +108,8 @@ enum RunEnded {
 }
 
 impl Engines {
-    /// Prepares the engines of a node that has `codes`. `overload` returns why it takes no new work, and must not block.
+    /// Prepares the engines of a node that has `codes`. `overload` returns why it takes no new work, and must not
+    /// block.
     ///
     /// # Panics
     /// Outside of a tokio runtime.

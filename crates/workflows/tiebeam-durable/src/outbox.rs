@@ -67,7 +67,8 @@ struct Task {
     /// The end of the rows that may have been sent before.
     attempted_end: u64,
     writer: Option<TopicWriter>,
-    /// The starts and signals of the current chunk that need no further attempt, by number, with the reasons of refusals.
+    /// The starts and signals of the current chunk that need no further attempt, by number, with the reasons of
+    /// refusals.
     settled: Mutex<BTreeMap<u64, Option<String>>>,
     /// The times of the first and the last refusal of each instance that takes no signals, by id.
     refusals: Mutex<BTreeMap<String, Range<Instant>>>,
@@ -154,6 +155,7 @@ impl Task {
         }
     }
 
+    /// Sends the first rows of the outbox to its destination, and reports them as sent.
     async fn send_chunk(&mut self) -> Result<(), OutboxError> {
         let rows = self.read(self.outbox.first..self.outbox.end)?;
         let first = self.outbox.first + rows.len() as u64;

@@ -1,4 +1,5 @@
-//! The rows of a partition as its engine sees them: those of the store, and over them the changes that aren't committed.
+//! The rows of a partition as its engine sees them: those of the store, and over them the changes that aren't
+//! committed.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -80,7 +81,8 @@ impl Overlay {
 
     /// Returns all rows of a small table.
     pub(crate) fn all<T: DeserializeOwned>(&self, table: u8) -> Vec<(Key, T)> {
-        self.scan(&Key::of(table), &Key::of(table), (usize::MAX, usize::MAX)).0
+        let (rows, _) = self.scan(&Key::of(table), &Key::of(table), (usize::MAX, usize::MAX));
+        rows
     }
 
     /// Returns up to `count` keys that begin with `prefix`, from `from` on, each with the size of its row.
@@ -93,6 +95,8 @@ impl Overlay {
         keys
     }
 
+    /// Visits the rows with `prefix` from `from` on, in the order of their keys. A change that isn't committed hides
+    /// the stored row, and a pending change hides one that is being committed.
     fn visit(&self, prefix: &Key, from: &Key, visit: &mut Visitor<'_>) -> ControlFlow<()> {
         let changes = lock(&self.changes);
         let from = &*from.max(prefix).0;

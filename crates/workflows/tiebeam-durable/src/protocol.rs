@@ -1,5 +1,5 @@
-//! The requests to an engine. They travel as commands, but never enter the log. The order of variants and fields is part
-//! of the wire format.
+//! The requests to an engine. They travel as commands, but never enter the log. The order of variants and fields is
+//! part of the wire format.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};

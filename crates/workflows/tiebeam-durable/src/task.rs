@@ -17,7 +17,7 @@ pub async fn run_task(
 ) -> Result<Value, TaskError> {
     let invalid = |cause: &str| TaskError::new("Durable.Invalid", cause);
     let has_others =
-        task.input.as_object().is_none_or(|fields| fields.keys().any(|of| !["Key", "Arguments"].contains(&&**of)));
+        task.input.as_object().is_none_or(|fields| fields.keys().any(|name| !["Key", "Arguments"].contains(&&**name)));
     let key = task.input.get("Key").and_then(Value::as_str).filter(|_| !has_others);
     let key = key.ok_or_else(|| invalid("the input must have the text Key, may have Arguments, and nothing else"))?;
     let arguments = task.input.get("Arguments").map(Value::to_string).unwrap_or_default();

@@ -56,6 +56,8 @@ pub fn task_result(sender: &str, head: &Parts, body: &[u8], resource: &Resource)
     convert(head, body, resource, &sender, str::to_owned)
 }
 
+/// Turns the body of a response into a value, or into the task's error if the status is no success. `redact` is applied
+/// to the text of the body for that error.
 fn convert(
     head: &Parts,
     body: &[u8],

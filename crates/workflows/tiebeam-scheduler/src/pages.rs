@@ -118,13 +118,13 @@ fn table(schedules: &[ScheduleView]) -> Markup {
     html! {
         div.scroll { table {
             thead { tr { th { "Name" } th { "State" } th { "Workflow" } th { "When" } th { "Next run" } th { "Last run" } } }
-            tbody { @for of in schedules { tr data-key=(of.spec.name) {
-                td { a href=(schedule_link(&of.spec.name)) { (of.spec.name) } }
-                td { (condition(of)) }
-                td { (of.spec.target()) }
-                td.mono { (of.spec.timing()) }
-                td { (of.next_runs.first().filter(|_| of.pause.is_none()).map_or_else(unknown, |next| time(next.at_ms))) }
-                td { (of.recent_runs.first().map_or_else(unknown, |run| html! { (outcome(run)) " " (time(run.due_ms)) })) }
+            tbody { @for schedule in schedules { tr data-key=(schedule.spec.name) {
+                td { a href=(schedule_link(&schedule.spec.name)) { (schedule.spec.name) } }
+                td { (condition(schedule)) }
+                td { (schedule.spec.target()) }
+                td.mono { (schedule.spec.timing()) }
+                td { (schedule.next_runs.first().filter(|_| schedule.pause.is_none()).map_or_else(unknown, |next| time(next.at_ms))) }
+                td { (schedule.recent_runs.first().map_or_else(unknown, |run| html! { (outcome(run)) " " (time(run.due_ms)) })) }
             } } }
         } }
     }

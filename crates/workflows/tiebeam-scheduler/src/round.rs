@@ -13,6 +13,9 @@ use crate::runs::{DueRun, Running, Runs, shortened};
 use crate::store::StoredSchedule;
 use crate::timetable::Timetable;
 
+/// The version in the details of an instance whose workflow is written in Rust.
+const CODE_VERSION: u32 = 0;
+
 /// How often a waiting run looks whether the one before has finished, and a start without an outcome is repeated.
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -159,11 +162,14 @@ async fn choose_next(
     Ok(())
 }
 
+/// Under [`Overlap::Cancel`], cancels the present run once if another one waits. A run of a backfill is never replaced.
+/// A refusal is no error: the next round looks again.
 async fn cancel_replaced(workflows: &Workflows, spec: &ScheduleSpec, runs: &mut Runs) -> Result<(), WorkflowsError> {
     let (Overlap::Cancel, Some(running), Some(next)) = (spec.overlap, &mut runs.running, runs.waiting.front()) else {
         return Ok(());
     };
 
+    // A run that is late only because of a backfill is no real overlap, so it waits for its turn.
     if !running.is_cancelled && !running.is_backfill && !next.is_delayed {
         match workflows.cancel(&running.id, &format!("schedule {} replaces it by {}", spec.name, next.id(spec))).await {
             Ok(()) => {
@@ -231,7 +237,9 @@ async fn refuse_unless_started(
     reason: String,
 ) -> Result<(), StartFailure> {
     match workflows.details(id).await {
-        Ok(Some(existing)) if existing.version > 0 && spec.workflow.as_ref() == Some(&existing.view.definition) => {
+        Ok(Some(existing))
+            if existing.version != CODE_VERSION && spec.workflow.as_ref() == Some(&existing.view.definition) =>
+        {
             Ok(())
         }
         Ok(_) => Err(StartFailure::Refused(reason)),

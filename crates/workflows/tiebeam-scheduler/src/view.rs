@@ -87,6 +87,8 @@ fn time(timetable: &Timetable, at_ms: i64) -> ScheduleTime {
     time
 }
 
+/// Returns the first thing that is wrong with a schedule, as a text for operators: a start that is being repeated, an
+/// overdue run, a clock that was set back, or a failed start.
 fn problem(schedule: &StoredSchedule, timetable: &Timetable, now_ms: i64) -> Option<String> {
     let runs = &schedule.runs;
     let missed_ms = MISSED_AFTER.as_millis() as i64;

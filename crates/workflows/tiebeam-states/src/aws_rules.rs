@@ -249,8 +249,9 @@ impl<'a> Checker<'a> {
                     (field, name) != ("ItemReader", "CSVHeaders") && references(text).iter().any(is_unavailable)
                 };
                 if has_text(field, value, &is_wrong) {
-                    let message = "An expression reads a value that doesn't exist here: use $states.input for the input, \
-                                   $states.result only after a Task, Map or Parallel, and $states.errorOutput in a Catch";
+                    let message = "An expression reads a value that doesn't exist here: use $states.input for the \
+                                   input, $states.result only after a Task, Map or Parallel, and $states.errorOutput \
+                                   in a Catch";
                     self.error("UNSUPPORTED_JSONATA_EXPRESSION", location.field(field), message);
                 }
             }

@@ -55,7 +55,8 @@ impl ServiceModels {
         read().map_err(|error| with_path(&file, &error))
     }
 
-    /// Step Functions names a service by its id, from which the name of its folder may differ: `sfn` is `stepfunctions`.
+    /// Step Functions names a service by its id, from which the name of its folder may differ: `sfn` is
+    /// `stepfunctions`.
     fn find(&self, name: &str) -> io::Result<Option<PathBuf>> {
         let services = entries(&self.folder)?;
         let has_name =

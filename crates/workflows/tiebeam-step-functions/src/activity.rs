@@ -59,7 +59,8 @@ pub(crate) async fn create(api: &Api, Create { name, tags, encryption_configurat
         Op::put(&key, tiebeam_world::wall_clock_ms().to_string()),
         Op::put(format!("{ACTIVITY_TAGS}{name}"), encode(&stored)),
     ];
-    api.kv.txn(&Txn { compare: vec![Compare::changed(key, Revision(0))], then, or_else: Vec::new() }).await?;
+    let is_absent = Compare::changed(key, Revision(0));
+    api.kv.txn(&Txn { compare: vec![is_absent], then, or_else: Vec::new() }).await?;
     let activity = find(api, &name).await?;
     Ok(json!({ "activityArn": activity["activityArn"], "creationDate": activity["creationDate"] }))
 }

@@ -128,7 +128,10 @@ pub(crate) async fn describe(api: &Api, request: One) -> Answer {
     let (name, alias) = arn::parse_alias(&request.state_machine_alias_arn)?;
     let machine = api.machine(name).await?;
     let stored = machine.aliases.get(alias).ok_or_else(|| Fault::no_resource(&request.state_machine_alias_arn))?;
-    let route = |(number, weight): &(u32, u8)| json!({ "stateMachineVersionArn": arn::qualified(name, number), "weight": weight });
+    let route = |(number, weight): &(u32, u8)| {
+        let version_arn = arn::qualified(name, number);
+        json!({ "stateMachineVersionArn": version_arn, "weight": weight })
+    };
     Ok(compact(json!({
         "stateMachineAliasArn": arn::qualified(name, alias),
         "name": alias,

@@ -15,6 +15,9 @@ use crate::parameters::{Cause, ErrorName, Included, Text};
 use crate::settings::with_settings;
 use crate::{arn, map_run};
 
+/// The version in the details of an instance whose workflow is written in Rust.
+const CODE_VERSION: u32 = 0;
+
 /// The attribute of an instance with its `traceHeader`.
 pub(crate) const TRACE_HEADER: &str = "aws.trace-header";
 
@@ -126,7 +129,7 @@ async fn redrive_obstacle(api: &Api, details: &InstanceDetails) -> Result<Option
         Status::Stuck if view.error.starts_with(STUCK_FULL) => Some(format!("Execution is full: {}.", view.error)),
         Status::Failed if view.error.starts_with(FAILED_FULL) => Some("Execution has filled its journal.".to_owned()),
         Status::Stuck => None,
-        Status::Failed if details.version == 0 && details.has_history => None,
+        Status::Failed if details.version == CODE_VERSION && details.has_history => None,
         Status::Compensated => Some("Execution was compensated and cannot be redriven.".to_owned()),
         Status::Failed | Status::Cancelled => match api.workflows.execution_report(&view.id).await {
             Ok(report) if report.can_redrive => None,
@@ -220,13 +223,15 @@ pub(crate) async fn redrive(api: &Api, request: Redrive) -> Answer {
         return Err(refused(obstacle));
     }
 
-    let done =
-        if details.version == 0 || details.view.status == Status::Stuck || !api.workflows.is_finalized(id).await? {
-            api.workflows.retry(id).await
-        } else {
-            let token = request.client_token.map_or_else(|| api.request_id(), |token| token.0);
-            api.workflows.redrive(id, &token).await
-        };
+    let done = if details.version == CODE_VERSION
+        || details.view.status == Status::Stuck
+        || !api.workflows.is_finalized(id).await?
+    {
+        api.workflows.retry(id).await
+    } else {
+        let token = request.client_token.map_or_else(|| api.request_id(), |token| token.0);
+        api.workflows.redrive(id, &token).await
+    };
     match done {
         Err(error @ OperateError::Status { .. }) => return Err(refused(error.to_string())),
         done => done?,

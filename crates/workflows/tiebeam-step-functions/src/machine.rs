@@ -121,7 +121,8 @@ pub(crate) async fn update(api: &Api, request: Update) -> Answer {
 
     let has_setting = logging.is_some() || tracing.is_some() || encryption.is_some();
     if request.definition.is_none() && request.role_arn.is_none() && !has_setting {
-        let message = "Either the definition, the role ARN, the LoggingConfiguration, or the TracingConfiguration must be specified";
+        let message = "Either the definition, the role ARN, the LoggingConfiguration, or the TracingConfiguration \
+                       must be specified";
         return Err(Fault::new("MissingRequiredParameter", message));
     }
     settings::check(logging, tracing, encryption)?;

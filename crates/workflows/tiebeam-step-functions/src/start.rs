@@ -150,7 +150,10 @@ pub(crate) async fn start_and_wait(api: &Api, availability: &Availability, reque
     let wait = Box::pin(wait_for_end(api, details));
     let details = outage::or_unknown(availability, &arn::execution(&id), wait).await?;
 
-    let unfinished = |status: &str, error: &str, cause: &str| json!({ "status": status, "error": error, "cause": cause, "stopDate": time(tiebeam_world::wall_clock_ms()) });
+    let unfinished = |status: &str, error: &str, cause: &str| {
+        let stop_date = time(tiebeam_world::wall_clock_ms());
+        json!({ "status": status, "error": error, "cause": cause, "stopDate": stop_date })
+    };
     let end = match details.view.status {
         Status::Completed => json!({}),
         Status::Failed | Status::Compensated if !details.view.was_cancelled() => json!({}),

@@ -130,8 +130,8 @@ async fn until_answered<T, F: Future<Output = Result<T, WorkflowsError>>>(id: &s
 
 /// Waits until a child has ended. `started` is the result of its start. Returns `None` if the child was removed.
 ///
-/// A child that had failed by `attempt_ms`, when its parent decided to try the step again, is retried. A later failure is
-/// the outcome that an earlier run of the parent has missed. A stuck child hasn't ended: an operator has to retry or
+/// A child that had failed by `attempt_ms`, when its parent decided to try the step again, is retried. A later failure
+/// is the outcome that an earlier run of the parent has missed. A stuck child hasn't ended: an operator has to retry or
 /// resolve it.
 pub(crate) async fn wait_for_end(
     workflows: &Workflows,

@@ -6,7 +6,7 @@ use tiebeam_wire::codec::{self, DecodeError};
 
 use crate::event::{Event, RecordedEvent};
 use crate::limits::ERROR_BYTES_MAX;
-use crate::query::Status;
+use crate::query::{CODE_VERSION, Status};
 
 /// Version of commands and replies; tests with golden bytes detect changes of the format.
 pub(crate) const COMMAND_VERSION: u8 = 1;
@@ -171,6 +171,13 @@ pub struct StartInstance {
     pub input: Bytes,
     /// When it was started, in milliseconds since 1970.
     pub at_ms: i64,
+}
+
+impl StartInstance {
+    /// Returns whether the workflow is written in Rust, and is no deployed definition.
+    pub(crate) const fn is_code(&self) -> bool {
+        self.version == CODE_VERSION
+    }
 }
 
 /// Starts an instance with a history.
@@ -495,7 +502,8 @@ pub enum Refusal {
     KeyReused,
     /// An instance of another workflow has the id.
     #[error(
-        "the id belongs to an instance of the {} {definition:?}; hint: all workflows share their ids, so choose another",
+        "the id belongs to an instance of the {} {definition:?}; \
+         hint: all workflows share their ids, so choose another",
         if *is_code { "workflow code" } else { "definition" }
     )]
     IdTaken {

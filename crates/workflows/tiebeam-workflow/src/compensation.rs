@@ -1,5 +1,5 @@
-//! Records the failed attempts of compensations in code, and the requests of operators about any compensation. Both need
-//! cluster version 4.
+//! Records the failed attempts of compensations in code, and the requests of operators about any compensation. Both
+//! need cluster version 4.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};

@@ -2,8 +2,8 @@
 //!
 //! There is one [`Engine`] for each local replica. When this node becomes leader, the engine starts an
 //! `InstanceSupervisor`, which lasts as long as the term. It runs each unfinished instance as an actor. Each definition
-//! has a queue (`backlog`), and runs at most [`Config::running_max`] instances at once. Code that this node lacks runs on
-//! another one (`remote`). When leadership is lost, all instances are stopped at once, and only the events in their
+//! has a queue (`backlog`), and runs at most [`Config::running_max`] instances at once. Code that this node lacks runs
+//! on another one (`remote`). When leadership is lost, all instances are stopped at once, and only the events in their
 //! journals count. A change of leader, a lost proposal and a crashed instance actor are handled in the same way: load
 //! the journal, run the code from its beginning with the recorded results, and continue after them.
 //!

@@ -382,8 +382,8 @@ impl ExecutionState {
         Some(Work { execution, input: None, is_done: false })
     }
 
-    /// Starts the execution, without entering a state, if the instance ends before its start was recorded. This gives it
-    /// a history.
+    /// Starts the execution, without entering a state, if the instance ends before its start was recorded. This gives
+    /// it a history.
     fn ensure_started(&mut self) -> &Execution {
         let execution = self.execution.take().unwrap_or_else(|| {
             // No seed was recorded. After a redrive, the ids of this execution must still differ from those of others.
@@ -558,9 +558,9 @@ pub(crate) fn execution_started(version: ClusterVersion) -> Event {
 pub(crate) fn latest_deadline_ms(machine: &StateMachine, load: &LoadedInstance) -> Option<i64> {
     let timeout_ms = i64::try_from(machine.timeout_seconds?).unwrap_or(i64::MAX).saturating_mul(1_000);
     let starts = load.journal.recorded(0);
-    let starts = starts.filter(|of| {
-        matches!(of.event, Event::ExecutionStarted { .. } | Event::Retried { .. })
-            || compaction::part(CHECKPOINT, &of.event).is_some()
+    let starts = starts.filter(|recorded| {
+        matches!(recorded.event, Event::ExecutionStarted { .. } | Event::Retried { .. })
+            || compaction::part(CHECKPOINT, &recorded.event).is_some()
     });
     Some(starts.last().map_or(load.start.at_ms, |start| start.at_ms).saturating_add(timeout_ms))
 }

@@ -84,7 +84,8 @@ pub const DEFINITION_BYTES_MAX: usize = tiebeam_states::limits::DEFINITION_BYTES
 pub const VERSIONS_MAX: usize = 100;
 
 /// Largest size of all definitions in one partition, in bytes. If exceeded: versions that no unfinished instance runs
-/// leave the memory, the oldest ones first but never the newest of a name; if that is not enough, the definition is refused.
+/// leave the memory, the oldest ones first but never the newest of a name; if that is not enough, the definition is
+/// refused.
 pub const DEFINITIONS_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 /// Maximum number of signals that wait for one instance, and of results of its tasks. If exceeded: another one is
@@ -111,12 +112,12 @@ pub const TASK_TOKEN_BYTES_MAX: usize = ID_BYTES_MAX + 64;
 /// Maximum number of tasks of an activity that a worker is shown at once; it takes one of them.
 pub(crate) const OPEN_TASKS_PAGE_MAX: usize = 16;
 
-/// Maximum number of requests of one definition to one endpoint that a node has open, unless the endpoint has a limit on
-/// concurrency. If exceeded: further ones wait.
+/// Maximum number of requests of one definition to one endpoint that a node has open, unless the endpoint has a limit
+/// on concurrency. If exceeded: further ones wait.
 pub const ENDPOINT_REQUESTS_MAX: usize = 1_024;
 
-/// Maximum number of instances of a definition in a partition that wait for their children, without counting towards the
-/// limit of running instances. If exceeded: further ones count.
+/// Maximum number of instances of a definition in a partition that wait for their children, without counting towards
+/// the limit of running instances. If exceeded: further ones count.
 pub const WAITING_PARENTS_MAX: usize = 16_384;
 
 /// Maximum number of commands in one batch. If exceeded: the batch is refused.

@@ -265,8 +265,8 @@ impl Partition {
         if let Err(refusal) = self.check_start(&start, &attributes) {
             return Reply::Refused(refusal);
         }
-        // Version 0 stands for Rust code, which isn't deployed.
-        if start.version > 0 && !self.definitions.has(&start.definition, start.version) {
+        // Rust code isn't deployed.
+        if !start.is_code() && !self.definitions.has(&start.definition, start.version) {
             return Reply::NotDeployed;
         }
 
@@ -491,8 +491,8 @@ impl Partition {
         self.instances.indexes.statistics.cancelled
     }
 
-    /// Returns a value that changes whenever an instance is queued, a message arrives, or the next sleep ends at another
-    /// time. Most entries only record steps, and leave it as it is.
+    /// Returns a value that changes whenever an instance is queued, a message arrives, or the next sleep ends at
+    /// another time. Most entries only record steps, and leave it as it is.
     pub(crate) fn agenda(&self) -> impl PartialEq + Send + use<> {
         (self.next_queue_number, self.messages, self.next_wake_ms(), self.is_paused())
     }
@@ -508,7 +508,7 @@ impl Partition {
         let instance = self.instances.get(id)?;
         let has_messages = !instance.inbox.messages().is_empty();
         let definition = instance.start.definition.clone();
-        let is_code = instance.start.version == 0;
+        let is_code = instance.start.is_code();
         Some(QueuedInstance { definition, is_code, has_begun: instance.position() > 0, has_messages })
     }
 

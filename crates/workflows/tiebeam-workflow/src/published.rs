@@ -8,8 +8,9 @@ use crate::search::Attributes;
 
 /// Knows the published versions and the aliases of state machines.
 pub trait PublishedVersions: fmt::Debug + Send + Sync + 'static {
-    /// Returns the deployed version for the version or alias `qualifier` of the state machine `name`, and the attributes
-    /// of an instance that is started through it. `random` chooses the route of an alias. Tries until there is an answer.
+    /// Returns the deployed version for the version or alias `qualifier` of the state machine `name`, and the
+    /// attributes of an instance that is started through it. `random` chooses the route of an alias. Tries until there
+    /// is an answer.
     fn select<'a>(&'a self, name: &'a str, qualifier: &'a str, random: u64)
     -> BoxFuture<'a, Result<Selection, String>>;
 }

@@ -180,6 +180,16 @@ pub struct InstanceDetails {
     pub resolution: Option<String>,
 }
 
+impl InstanceDetails {
+    /// Returns whether the workflow is written in Rust, and is no deployed definition.
+    pub(crate) const fn is_code(&self) -> bool {
+        self.version == CODE_VERSION
+    }
+}
+
+/// Stands for the version of a workflow in Rust, which has none.
+pub(crate) const CODE_VERSION: u32 = 0;
+
 /// Selects instances for a list.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct InstanceFilter {

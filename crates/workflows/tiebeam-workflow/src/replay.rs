@@ -114,7 +114,7 @@ impl Registry {
     ) -> Result<Option<(InstanceView, Option<String>)>, WorkflowsError> {
         let mut journal = workflows.recorded_events(&id).await?;
         let details = workflows.details(&id).await?;
-        let Some(details) = details.filter(|of| of.version == 0 && !of.view.status.is_finished()) else {
+        let Some(details) = details.filter(|details| details.is_code() && !details.view.status.is_finished()) else {
             return Ok(None);
         };
         let Some(replayer) = self.replayer(&details.view.definition, &id, details.input) else { return Ok(None) };

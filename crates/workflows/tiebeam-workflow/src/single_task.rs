@@ -39,7 +39,7 @@ impl Registry {
         call: TaskCall,
         credentials: Option<&Value>,
     ) -> BoxFuture<'static, Result<Dispatched, TaskError>> {
-        let role = credentials.and_then(|of| of.get("RoleArn")?.as_str()).map(str::to_owned);
+        let role = credentials.and_then(|credentials| credentials.get("RoleArn")?.as_str()).map(str::to_owned);
         let graphs = self.graph_runner().filter(|_| graph_database(&call.resource).is_some());
         let models = self.model_runner().filter(|_| model_name(&call.resource).is_some());
         match (graphs.or(models).or_else(|| self.task_runner()), self.bound_runner()) {

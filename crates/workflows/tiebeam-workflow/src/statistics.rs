@@ -77,20 +77,20 @@ impl Statistics {
     #[must_use]
     pub fn durations(&self) -> Durations {
         let mut all = Durations::default();
-        self.definitions.values().for_each(|of| all.add_all(&of.durations));
+        self.definitions.values().for_each(|statistics| all.add_all(&statistics.durations));
         all
     }
 
     /// Adds the statistics of another partition.
     pub(crate) fn plus(mut self, other: Self) -> Self {
         for (name, other) in other.definitions {
-            let of = self.definitions.entry(name).or_default();
-            of.statuses.iter_mut().zip(other.statuses).for_each(|(count, other)| *count += other);
-            of.durations.add_all(&other.durations);
+            let sum = self.definitions.entry(name).or_default();
+            sum.statuses.iter_mut().zip(other.statuses).for_each(|(count, other)| *count += other);
+            sum.durations.add_all(&other.durations);
         }
         for (hour, other) in other.hours {
-            let of = self.hours.entry(hour).or_default();
-            *of = of.plus(other);
+            let sum = self.hours.entry(hour).or_default();
+            *sum = sum.plus(other);
         }
         self.cancelled += other.cancelled;
         self.cancelled_and_compensated += other.cancelled_and_compensated;
@@ -123,8 +123,8 @@ impl Statistics {
         }
         self.count_in_hour(finished_ms, end);
         let is_measured = status == Status::Completed && started_ms > 0 && finished_ms > 0;
-        if let Some(of) = self.definitions.get_mut(definition).filter(|_| is_measured) {
-            of.durations.add(finished_ms.saturating_sub(started_ms));
+        if let Some(statistics) = self.definitions.get_mut(definition).filter(|_| is_measured) {
+            statistics.durations.add(finished_ms.saturating_sub(started_ms));
         }
     }
 
@@ -133,16 +133,16 @@ impl Statistics {
         if !self.definitions.contains_key(definition) {
             self.definitions.insert(definition.to_owned(), DefinitionStatistics::default());
         }
-        if let Some(of) = self.definitions.get_mut(definition) {
-            of.statuses[status as usize] += 1;
+        if let Some(statistics) = self.definitions.get_mut(definition) {
+            statistics.statuses[status as usize] += 1;
         }
     }
 
     /// Undoes [`Statistics::add`].
     pub(crate) fn remove(&mut self, definition: &str, status: Status) {
-        let Some(of) = self.definitions.get_mut(definition) else { return };
-        of.statuses[status as usize] = of.count(status).saturating_sub(1);
-        if of.total() == 0 {
+        let Some(statistics) = self.definitions.get_mut(definition) else { return };
+        statistics.statuses[status as usize] = statistics.count(status).saturating_sub(1);
+        if statistics.total() == 0 {
             self.definitions.remove(definition);
         }
     }

@@ -17,8 +17,8 @@ pub const HTTP_INVOKE_WITH_TOKEN: &str = "arn:aws:states:::http:invoke.waitForTa
 /// The resource prefix of tasks that start another execution.
 pub(crate) const START_EXECUTION_PREFIX: &str = "arn:aws:states:::states:startExecution";
 
-/// The error that is reported for a task that was taken and never reached its worker. It doesn't fail the task, which is
-/// offered again. Engines before cluster version 4 don't know it.
+/// The error that is reported for a task that was taken and never reached its worker. It doesn't fail the task, which
+/// is offered again. Engines before cluster version 4 don't know it.
 pub(crate) const TASK_NOT_SENT: &str = "Tiebeam.TaskNotSent";
 
 /// The resource prefix of tasks that read the items of a map, or write its results.
@@ -234,7 +234,7 @@ pub(crate) fn unsupported_resources(machine: &StateMachine) -> Vec<(Location, St
         let problems = match &state.kind {
             StateKind::Task(task) => [
                 ("Resource", unsupported(&task.resource)),
-                ("Compensate", task.compensation.as_ref().and_then(|of| unsupported(&of.resource))),
+                ("Compensate", task.compensation.as_ref().and_then(|compensation| unsupported(&compensation.resource))),
             ],
             StateKind::Map(map) => [
                 ("ItemReader", map.reader.as_ref().and_then(unsupported_reader)),

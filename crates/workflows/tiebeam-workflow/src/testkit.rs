@@ -33,8 +33,8 @@ const SETTLE: Duration = Duration::from_millis(10);
 /// sleeps, timeouts and pauses between retries. It needs `#[tokio::test(start_paused = true)]`, and tokio's feature
 /// `test-util`. Steps that wait for a real socket would time out at once, so give them mocks.
 ///
-/// The kit replays workflow code at every step. An instance whose code takes another path then, or uses a timer of tokio
-/// outside a step, is stuck.
+/// The kit replays workflow code at every step. An instance whose code takes another path then, or uses a timer of
+/// tokio outside a step, is stuck.
 ///
 /// Workflows see the time begin at 2000-01-01T00:00:00Z. `docs/guides/workflows-in-rust.md` has an example.
 /// For workflows that use durable actors, take `DurableTestKit`, which adds them to this kit.

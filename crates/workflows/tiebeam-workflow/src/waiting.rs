@@ -104,7 +104,7 @@ impl EngineSlot {
         let reason = {
             let backlog = lock(&view.backlog);
             let is_queued = queue_number < backlog.next_queue_number && !backlog.running.contains(&queue_number);
-            backlog.queues.get(key).filter(|_| is_queued).map(|of| of.reason_of(queue_number, has_begun))
+            backlog.queues.get(key).filter(|_| is_queued).map(|queue| queue.reason_of(queue_number, has_begun))
         };
         reason.map(WaitCause::Backlog).or_else(|| view.permits.awaited_endpoint(id).map(WaitCause::Endpoint))
     }

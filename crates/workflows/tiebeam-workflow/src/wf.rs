@@ -122,8 +122,8 @@ impl Wf {
         }
     }
 
-    /// Fails an instance whose input the code can't read. If it has steps, other code could read it, and those steps may
-    /// need compensations that only this other code has. So it is stuck instead.
+    /// Fails an instance whose input the code can't read. If it has steps, other code could read it, and those steps
+    /// may need compensations that only this other code has. So it is stuck instead.
     pub(crate) async fn refuse_input<T>(&self, reason: String) -> Result<T, WorkflowError> {
         let has_steps = !self.run.state().steps.is_empty();
         if has_steps {

@@ -391,8 +391,8 @@ impl Evaluator<'_> {
                 self.count_work(names.expanded_bytes())?;
                 for name in names.clone().into_values()? {
                     let Value::String(name) = name else {
-                        let message = "The delete clause of the transform expression must evaluate to a string or array \
-                                       of strings:";
+                        let message = "The delete clause of the transform expression must evaluate to a string or \
+                                       array of strings:";
                         return Err(Error::new("T2012", format!("{message} {}", display(&names))));
                     };
                     deleted.push(name);

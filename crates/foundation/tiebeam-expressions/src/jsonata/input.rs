@@ -16,6 +16,7 @@ impl Expression {
     }
 }
 
+/// Returns whether `term` may read the context in which it is evaluated. In doubt, it does.
 fn reads_context(term: &Term) -> bool {
     match &term.kind {
         TermKind::Text(_) | TermKind::Literal(_) | TermKind::Pattern(_) => false,

@@ -57,7 +57,7 @@ pub(super) enum NodeKind {
     Descendants,
     Parent(AncestorId),
     Binary(&'static str, Box<Node>, Box<Node>),
-    Sort(Vec<(bool, Node)>),
+    Sort(Vec<(Direction, Node)>),
     Bind(Arc<str>, Box<Node>),
     Negate(Box<Node>),
     Array(Vec<Node>),
@@ -68,6 +68,13 @@ pub(super) enum NodeKind {
     Block(Vec<Node>),
     Condition(Box<Node>, Box<Node>, Option<Box<Node>>),
     Transform(Arc<Transform>),
+}
+
+/// The order in which one key of a sort arranges the items.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Direction {
+    Ascending,
+    Descending,
 }
 
 #[derive(Debug)]

@@ -24,7 +24,8 @@ pub(super) struct Pattern {
     read_ahead: ReadAhead,
 }
 
-/// How far a search reads beyond its match. `a.*z|a` reads to the end of the line, and the next search reads that again.
+/// How far a search reads beyond its match. `a.*z|a` reads to the end of the line, and the next search reads that
+/// again.
 #[derive(Clone, Debug)]
 enum ReadAhead {
     /// The pattern has no alternative that could fail far behind a match.

@@ -2,8 +2,8 @@
 
 use super::node::{Node, NodeKind};
 
-/// Adds the beginnings of the paths at the top level: `field`, `$`, `$variable` or `$variable.field`. Filters, later steps
-/// and the bodies of functions are left out, since they can have a context of their own.
+/// Adds the beginnings of the paths at the top level: `field`, `$`, `$variable` or `$variable.field`. Filters, later
+/// steps and the bodies of functions are left out, since they can have a context of their own.
 pub(super) fn collect(node: &Node, found: &mut Vec<String>) {
     match &node.kind {
         NodeKind::Variable(name) => found.push(format!("${name}")),

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use super::error::Error;
-use super::node::{AncestorId, Lambda, Node, NodeKind, Stage, Transform};
+use super::node::{AncestorId, Direction, Lambda, Node, NodeKind, Stage, Transform};
 use super::syntax::{Term, TermKind};
 
 /// A tree and the run-time labels of its ancestors. Ids with the same label refer to the same ancestor.
@@ -235,10 +235,10 @@ impl Resolver {
         Ok(node)
     }
 
-    fn sort(&mut self, left: Term, terms: Vec<(bool, Term)>, at: usize) -> Result<Node, Error> {
+    fn sort(&mut self, left: Term, terms: Vec<(Direction, Term)>, at: usize) -> Result<Node, Error> {
         let left = self.node(left)?;
         let mut path = as_path(left, at);
-        let terms = terms.into_iter().map(|(descending, term)| Ok((descending, self.node(term)?)));
+        let terms = terms.into_iter().map(|(direction, term)| Ok((direction, self.node(term)?)));
         let terms = terms.collect::<Result<Vec<_>, Error>>()?;
         let unresolved = terms.iter().flat_map(|(_, term)| unresolved_ancestors(term)).collect();
         if let NodeKind::Path { steps, .. } = &mut path.kind {
@@ -316,6 +316,8 @@ impl Resolver {
         Ok(())
     }
 
+    /// Walks back through `node` in search of the step that the parent operator `id` refers to, and marks that step.
+    /// The level of its slot is the number of steps that are still to go.
     fn seek(&mut self, node: &mut Node, id: AncestorId) -> Result<(), Error> {
         match &mut node.kind {
             NodeKind::Name(_) | NodeKind::Wildcard => {

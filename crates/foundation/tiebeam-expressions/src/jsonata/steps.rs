@@ -9,7 +9,7 @@ use indexmap::IndexMap;
 use super::data::{Data, Tuple, append, into_tuples};
 use super::error::Error;
 use super::evaluator::{Evaluator, FrameId};
-use super::node::{Node, NodeKind, Stage};
+use super::node::{Direction, Node, NodeKind, Stage};
 use super::text::{self, display};
 use crate::value::{FIELD_BYTES, Fields, Value, whole};
 
@@ -346,7 +346,7 @@ impl Evaluator<'_> {
         self.build(fields).map(Data::Json)
     }
 
-    fn sort(&mut self, terms: &[(bool, Node)], items: Vec<Tuple>, frame: FrameId) -> Result<Vec<Tuple>, Error> {
+    fn sort(&mut self, terms: &[(Direction, Node)], items: Vec<Tuple>, frame: FrameId) -> Result<Vec<Tuple>, Error> {
         let mut keyed = Vec::with_capacity(items.len());
         for item in items {
             let keys = terms
@@ -357,7 +357,7 @@ impl Evaluator<'_> {
 
         let sorted = merge_sort(keyed, &mut |(left, _), (right, _)| {
             self.count_steps(1)?;
-            for ((descending, _), (left, right)) in terms.iter().zip(left.iter().zip(right)) {
+            for ((direction, _), (left, right)) in terms.iter().zip(left.iter().zip(right)) {
                 self.count_work(1 + left.as_text().zip(right.as_text()).map_or(0, |(a, b)| text::order_work(a, b)))?;
                 let order = match (left, right) {
                     (Data::Undefined, Data::Undefined) => continue,
@@ -367,7 +367,7 @@ impl Evaluator<'_> {
                 };
 
                 if order.is_ne() {
-                    return Ok(order.is_gt() != *descending);
+                    return Ok(order.is_gt() != (*direction == Direction::Descending));
                 }
             }
             Ok(false)

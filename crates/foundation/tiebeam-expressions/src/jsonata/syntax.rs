@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::error::Error;
 use super::lexer::{Lexer, Token};
-use super::node::Node;
+use super::node::{Direction, Node};
 use super::pattern::Pattern;
 use super::signature::Signature;
 use crate::limits::{EXPRESSION_BYTES_MAX, EXPRESSIONS_MEMORY_BYTES_MAX};
@@ -38,7 +38,7 @@ pub(super) enum TermKind {
     /// `left{key: value}`
     Group(Box<Term>, Vec<(Term, Term)>),
     /// `left^(>term)`
-    Sort(Box<Term>, Vec<(bool, Term)>),
+    Sort(Box<Term>, Vec<(Direction, Term)>),
     Bind(Arc<str>, Box<Term>),
     Negate(Box<Term>),
     Array(Vec<Term>),
@@ -297,15 +297,15 @@ impl Parser<'_> {
         self.term(kind, at)
     }
 
-    fn order(&mut self) -> Result<Vec<(bool, Term)>, Error> {
+    fn order(&mut self) -> Result<Vec<(Direction, Term)>, Error> {
         self.expect("(", false)?;
         let mut terms = Vec::new();
         loop {
-            let descending = self.is(">");
-            if descending || self.is("<") {
+            let direction = if self.is(">") { Direction::Descending } else { Direction::Ascending };
+            if direction == Direction::Descending || self.is("<") {
                 self.advance(false)?;
             }
-            terms.push((descending, self.expression(0)?));
+            terms.push((direction, self.expression(0)?));
             if !self.is(",") {
                 break;
             }

@@ -137,6 +137,8 @@ impl Operator {
         }
     }
 
+    /// Compares two operands, of which `None` is one that doesn't exist. Only two numbers or two texts have an order.
+    /// `Matches` never holds here, since it needs a pattern.
     fn holds(self, left: Option<&Value>, right: Option<&Value>) -> bool {
         let order = || match (left?, right?) {
             (Value::Number(a), Value::Number(b)) => a.as_f64()?.partial_cmp(&b.as_f64()?),

@@ -122,7 +122,8 @@ impl StoredRows {
         self.read_bytes.set(0);
     }
 
-    /// Returns the first stored row from a key on, if it has `prefix`. If that takes a page, it is to have `count` rows.
+    /// Returns the first stored row from a key on, if it has `prefix`. If that takes a page, it is to have `count`
+    /// rows.
     fn first_from(&self, prefix: &str, from: &str, count: usize) -> Option<(String, String)> {
         let mut pages = self.pages.borrow_mut();
         let at = pages.iter().rposition(|page| page.covers(prefix, from)).unwrap_or_else(|| {

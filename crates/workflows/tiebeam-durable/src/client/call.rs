@@ -83,14 +83,15 @@ impl DurableActors {
         Actors { client: self.clone(), actor: PhantomData }
     }
 
-    /// Calls a method that has opted in with `#[call(http)]`. `arguments` is a JSON object with its arguments by name, or
-    /// empty.
+    /// Calls a method that has opted in with `#[call(http)]`. `arguments` is a JSON object with its arguments by name,
+    /// or empty.
     pub fn call(&self, kind: &str, key: &str, method: &str, arguments: &[u8]) -> JsonCall {
         let to = ActorRef { client: self.clone(), actor: ActorId::new(kind, key) };
         Call::new(to, method, checked_arguments(arguments), Origin::Outside, decode_untyped)
     }
 
-    /// Calls any method for code that has the actor's type, and has encoded the arguments. The reply and the error are JSON.
+    /// Calls any method for code that has the actor's type, and has encoded the arguments. The reply and the error are
+    /// JSON.
     #[doc(hidden)]
     pub fn call_encoded(
         &self,
@@ -131,8 +132,8 @@ impl<T, E> Call<T, E> {
         Self { request, decode_error, reply: PhantomData }
     }
 
-    /// Makes all calls of this actor with this key take effect once, whoever sends them, for 24 hours. The later ones get
-    /// the first reply. After a panic the method runs again, since its code may have been repaired.
+    /// Makes all calls of this actor with this key take effect once, whoever sends them, for 24 hours. The later ones
+    /// get the first reply. After a panic the method runs again, since its code may have been repaired.
     pub fn idempotency_key(mut self, key: impl Into<String>) -> Self {
         self.request.idempotency_key = Some(key.into());
         self

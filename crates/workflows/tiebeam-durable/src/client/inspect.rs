@@ -25,7 +25,8 @@ impl DurableActors {
         })
     }
 
-    /// Returns up to `limit` actors of a kind whose keys follow `after`, in order. Only the page after the last is empty.
+    /// Returns up to `limit` actors of a kind whose keys follow `after`, in order. Only the page after the last is
+    /// empty.
     pub fn list<'a>(&'a self, kind: &'a str, after: &'a str, limit: u32) -> Answer<'a, Vec<ActorSummary>> {
         Box::pin(async move {
             tiebeam_world::consume_budget().await;

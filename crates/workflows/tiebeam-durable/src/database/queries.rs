@@ -119,7 +119,7 @@ fn summary(key: String, row: &ActorRow) -> ActorSummary {
 }
 
 fn message(Invocation { method, arguments }: Invocation, attempts: Option<Attempts>) -> MessageView {
-    let (attempts, error) = attempts.map_or((0, None), |of| (of.failed, of.error));
+    let (attempts, error) = attempts.map_or((0, None), |attempts| (attempts.failed, attempts.error));
     MessageView { method, arguments: value(&arguments), attempts, error }
 }
 

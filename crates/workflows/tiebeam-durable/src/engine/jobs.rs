@@ -190,7 +190,8 @@ impl Engine {
 
     fn run_here(&mut self, job: Job, started: Started) {
         let rows = self.database.rows.clone();
-        let source = started.number.map(|of| Arc::new(move |range: &_| page(&rows, of, range, JOB_BYTES)) as RowSource);
+        let source =
+            started.number.map(|number| Arc::new(move |range: &_| page(&rows, number, range, JOB_BYTES)) as RowSource);
         let code = self.shared.codes.get(&job.actor.kind).expect("it was placed here because the code is here");
         let (outcome, _) = code.run(job, source);
         self.integrate(started, outcome);

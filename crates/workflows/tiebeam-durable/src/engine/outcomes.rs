@@ -111,8 +111,8 @@ impl Engine {
         self.release(actor);
     }
 
-    /// Returns false if a step has a signal, which the cores of an older cluster couldn't read from its outbox. The steps
-    /// before it run again without it, since an outcome has only their last state.
+    /// Returns false if a step has a signal, which the cores of an older cluster couldn't read from its outbox. The
+    /// steps before it run again without it, since an outcome has only their last state.
     fn admit_signals(&mut self, actor: &ActorId, steps: &[Step]) -> bool {
         let Some(first) = steps.iter().position(Step::has_signals) else { return true };
         let version = self.group.cluster_version();

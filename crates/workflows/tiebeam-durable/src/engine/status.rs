@@ -100,13 +100,16 @@ fn overview(database: &Database, shared: &Shared, patience: Duration) -> Overvie
         let blockage = problems.get(&(database.partition, to.clone()))?;
         (tiebeam_world::now().since(blockage.since) >= patience).then(|| blockage.error.clone())
     };
-    let kinds = database.kinds.iter().map(|(kind, of)| {
-        let Counts { actors, messages, timers, dead_letters } = of.counts;
+    let kinds = database.kinds.iter().map(|(kind, kind_state)| {
+        let Counts { actors, messages, timers, dead_letters } = kind_state.counts;
         KindView { kind: kind.clone(), actors, messages, timers, dead_letters, nodes: Vec::new() }
     });
     let outboxes = database.outboxes.iter().filter(|(_, outbox)| outbox.first < outbox.end);
-    let outboxes =
-        outboxes.map(|(to, of)| OutboxView { to: to.to_string(), waiting: of.end - of.first, problem: problem(to) });
+    let outboxes = outboxes.map(|(to, outbox)| OutboxView {
+        to: to.to_string(),
+        waiting: outbox.end - outbox.first,
+        problem: problem(to),
+    });
     let mut overview = Overview::default();
     overview.add(Overview { kinds: kinds.collect(), outboxes: outboxes.collect() });
     overview

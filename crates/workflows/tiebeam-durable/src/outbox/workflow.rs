@@ -1,5 +1,5 @@
-//! Starts and signals the instances of one workflow. The rows of each instance are sent in order, and those of different
-//! instances at once.
+//! Starts and signals the instances of one workflow. The rows of each instance are sent in order, and those of
+//! different instances at once.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -11,7 +11,8 @@ pub const MAX_EVENTS: &str = "MaxEvents";
 /// The smallest limit that a definition may declare.
 const EVENTS_MIN: u64 = 100;
 
-/// Returns the limit of a valid `definition`, for [`Execution::with_events_max`](crate::execution::Execution::with_events_max).
+/// Returns the limit of a valid `definition`, for
+/// [`Execution::with_events_max`](crate::execution::Execution::with_events_max).
 #[must_use]
 pub fn events_max(definition: &Value) -> u64 {
     let mut problems = Problems::default();

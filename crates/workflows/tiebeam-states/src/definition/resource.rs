@@ -27,7 +27,8 @@ pub enum Resource {
 }
 
 impl Resource {
-    /// Reads the name of a resource. Service integrations of all partitions of AWS get the name that they have in `aws`.
+    /// Reads the name of a resource. Service integrations of all partitions of AWS get the name that they have in
+    /// `aws`.
     #[must_use]
     pub fn new(name: &str) -> Self {
         let parts: Vec<&str> = name.splitn(6, ':').collect();

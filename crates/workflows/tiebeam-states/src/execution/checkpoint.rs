@@ -10,8 +10,8 @@ use crate::limits::EXECUTION_BYTES_MAX;
 use crate::random::Random;
 
 impl Execution {
-    /// Returns whether the execution can have a checkpoint now: it runs by [`Revision::Third`] or a later one, waits for
-    /// an event, and doesn't compensate.
+    /// Returns whether the execution can have a checkpoint now: it runs by [`Revision::Third`] or a later one, waits
+    /// for an event, and doesn't compensate.
     #[must_use]
     pub fn can_checkpoint(&self) -> bool {
         self.revision >= Revision::Third && self.phase == Phase::Running && self.ready.is_empty()
@@ -56,7 +56,8 @@ impl Execution {
         to.finish()
     }
 
-    /// Must be called once the checkpoint has replaced the events, so that this execution continues like a restored one.
+    /// Must be called once the checkpoint has replaced the events, so that this execution continues like a restored
+    /// one.
     pub const fn confirm_checkpoint(&mut self) {
         self.created_bytes = 0;
     }

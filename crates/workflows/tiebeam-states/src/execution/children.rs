@@ -201,6 +201,8 @@ impl Execution {
         Ok(batches.into_iter().map(queued).collect())
     }
 
+    /// Evaluates and checks how many failed iterations a map tolerates. A limit that isn't set is 0, and a text with a
+    /// number counts as that number.
     pub(super) fn tolerance(&mut self, id: BranchId, map: &Map, input: &Value) -> Result<Option<Tolerance>, Failure> {
         let mut value = |operand: &Option<Operand>| match operand {
             Some(operand) => {

@@ -234,20 +234,24 @@ impl Execution {
         iteration: &Iteration,
         output: Option<Value>,
     ) -> Value {
-        // The name of a run continues that of its map, as in `arn:aws:states:REGION:ACCOUNT:mapRun:MACHINE/LABEL:ID`.
+        // The ARN of a run is `arn:aws:states:REGION:ACCOUNT:mapRun:MACHINE/LABEL:ID`. Without `:ID` it names the map.
         let label_at = run.arn.find('/').unwrap_or_default();
-        let machine = run.arn[label_at..].find(':').map_or(&*run.arn, |length| &run.arn[..label_at + length]);
+        let id_at = run.arn[label_at..].find(':').map_or(run.arn.len(), |length| label_at + length);
+        let map_arn = &run.arn[..id_at];
 
         let included = || Value::object([("Included", Value::from(true))]);
         let mut fields = Fields::new();
-        let mut add = |name: &str, value: Value| drop(fields.insert(name.into(), value));
+        let mut add = |name: &str, value: Value| {
+            fields.insert(name.into(), value);
+        };
         add("ExecutionArn", iteration_arn(&run.arn, index).into());
         add("Input", iteration.input.to_string().into());
         add("InputDetails", included());
+        // An execution keeps the rules with which it began, and the first ones named an iteration by its index.
         let name = if self.revision == Revision::First { index.to_string() } else { iteration_name(&run.arn, index) };
         add("Name", name.into());
         add("StartDate", timestamp::format(iteration.started_ms).into());
-        add("StateMachineArn", machine.replacen(":mapRun:", ":stateMachine:", 1).into());
+        add("StateMachineArn", map_arn.replacen(":mapRun:", ":stateMachine:", 1).into());
         add("Status", if output.is_some() { "SUCCEEDED" } else { "FAILED" }.into());
         add("StopDate", timestamp::format(iteration.stopped_ms).into());
 

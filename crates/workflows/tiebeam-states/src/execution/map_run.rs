@@ -84,7 +84,8 @@ pub struct MapRunReport {
     pub iterations: Vec<IterationReport>,
     /// The failed iterations that a redrive doesn't repeat.
     pub not_redrivable: IterationCount,
-    /// The iterations whose results were written while it ran or when it failed. The others are written when it succeeds.
+    /// The iterations whose results were written while it ran or when it failed. The others are written when it
+    /// succeeds.
     pub written: IterationCount,
     /// The successes that are written or being written.
     released: IterationCount,
@@ -387,8 +388,8 @@ impl Execution {
         &self.map_runs.runs
     }
 
-    /// Changes the limits of a map run at `now_ms`. Does nothing if it doesn't run. Call [`Execution::step`] afterwards,
-    /// as after [`Execution::receive`].
+    /// Changes the limits of a map run at `now_ms`. Does nothing if it doesn't run. Call [`Execution::step`]
+    /// afterwards, as after [`Execution::receive`].
     pub fn update_map_run(&mut self, now_ms: i64, update: &MapRunUpdate) {
         self.now_ms = self.now_ms.max(now_ms);
         let MapRuns { runs, current, .. } = &self.map_runs;

@@ -202,7 +202,9 @@ impl Execution {
 
     /// Adds the input of the state to `inspected`. Returns its effective input.
     fn inspect_input(&mut self, id: BranchId, state: &State, inspected: &mut Fields) -> Result<Value, Failure> {
-        let mut note = |name: &str, value: Value| drop(inspected.insert(name.into(), value));
+        let mut note = |name: &str, value: Value| {
+            inspected.insert(name.into(), value);
+        };
         let has_result = matches!(state.kind, StateKind::Pass { result: Some(_) });
 
         let mut input =
@@ -272,7 +274,9 @@ impl Execution {
             }
         }
 
-        let mut status = |status: &str| drop(answer.insert("status".into(), status.into()));
+        let mut status = |status: &str| {
+            answer.insert("status".into(), status.into());
+        };
         let mut details = Fields::new();
         let retried = failure
             .as_ref()

@@ -151,8 +151,8 @@ impl CsvRows {
     fn find_columns(&mut self, rows: &[Row], config: &ReaderConfig) -> Result<(), ReadError> {
         self.columns = self.headers.len();
         // The recorded cases `csv_headers_decl_extra_fields` and `csv_first_row_extra_fields` of AWS select the first
-        // columns of a wider file: by headers in the definition, and by a first row that ends with a delimiter. A single
-        // row doesn't show how wide the file is.
+        // columns of a wider file: by headers in the definition, and by a first row that ends with a delimiter. A
+        // single row doesn't show how wide the file is.
         if rows.len() > 1 && (!config.csv_first_row || self.headers.last().is_some_and(|header| header.is_empty())) {
             let narrowest = rows.iter().filter(|row| filled(row) > 0).map(Vec::len).min();
             self.columns = self.columns.max(narrowest.unwrap_or_default());

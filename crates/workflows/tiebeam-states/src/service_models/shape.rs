@@ -153,7 +153,8 @@ impl Check<'_> {
     }
 }
 
-/// Step Functions begins a field with a capital letter, and may change the case within it: `DBInstance` is `DbInstance`.
+/// Step Functions begins a field with a capital letter, and may change the case within it: `DBInstance` is
+/// `DbInstance`.
 fn is_field_of(field: &str, member: &str) -> bool {
     field.eq_ignore_ascii_case(member) && !field.starts_with(|first: char| first.is_ascii_lowercase())
 }

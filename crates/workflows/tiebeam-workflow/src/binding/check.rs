@@ -119,6 +119,8 @@ pub(crate) fn unbound_api_tasks(machine: &StateMachine, bindings: &Bindings) -> 
     task_sites(machine).into_iter().filter_map(unbound).collect()
 }
 
+/// Returns why the bindings can't serve a task, as a text for the user. If the task's name is computed, it is enough
+/// that one matching binding can.
 fn task_problem(site: &TaskSite<'_>, bindings: &Bindings) -> Option<String> {
     let mut task = TaskName::of(&site.resource, &Value::Null)?;
     let fields = if matches!(site.resource, Resource::Lambda(_)) { &[] } else { task.name_fields() };
@@ -196,6 +198,8 @@ fn connection(site: &TaskSite<'_>) -> Option<Template> {
     Some(parameters.part(field)?.part("ConnectionArn").unwrap_or(Template::Literal(Value::Null)))
 }
 
+/// Returns what is wrong with the fields or the connection of an `http:invoke` task. A connection whose name is
+/// computed only needs some connection to exist.
 fn http_problem(site: &TaskSite<'_>, bindings: &Bindings) -> Option<String> {
     let is_known = |name: &&str| HTTP_INVOKE_FIELDS.contains(name) || CONNECTION_FIELDS.contains(name);
     if let Some(unknown) = site.parameters?.field_names().into_iter().find(|name| !is_known(name)) {

@@ -40,8 +40,8 @@ impl Workflows {
         Box::pin(async move {
             let details = self.details(id).await?.ok_or_else(|| HistoryError::Unknown(id.to_owned()))?;
             match details.view.status {
-                Status::Running if details.version == 0 => Ok(of_code(&details, &self.recorded_events(id).await?)),
-                Status::Running | Status::Compensating if details.version > 0 => {
+                Status::Running if details.is_code() => Ok(of_code(&details, &self.recorded_events(id).await?)),
+                Status::Running | Status::Compensating if !details.is_code() => {
                     let journal = self.recorded_events(id).await?;
                     self.replay(details, journal, of_execution).await
                 }
@@ -55,8 +55,8 @@ impl Workflows {
     }
 }
 
-/// The journal doesn't record that code gives up a wait, as after a timeout. So a wait is left out once another step has
-/// completed and a further one has begun, unless only a signal can wake the instance and there is no later wait.
+/// The journal doesn't record that code gives up a wait, as after a timeout. So a wait is left out once another step
+/// has completed and a further one has begun, unless only a signal can wake the instance and there is no later wait.
 fn of_code(details: &InstanceDetails, journal: &[RecordedEvent]) -> BTreeSet<Awaited> {
     let mut completions = 0_usize;
     let mut at_last_start = 0;

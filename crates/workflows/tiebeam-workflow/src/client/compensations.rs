@@ -82,7 +82,8 @@ impl Workflows {
     async fn send_request(&self, id: &str, request: &Request, what: &'static str) -> Result<(), OperateError> {
         let send =
             Command::Send { id: id.to_owned(), message_id: tiebeam_world::random(), message: request.to_message() };
-        // Both commands are in one entry of the log, so that a stuck instance makes no attempt before it has the request.
+        // Both commands are in one entry of the log, so that a stuck instance makes no attempt before it has the
+        // request.
         let both = Command::Batch(vec![send, Command::Resume { id: id.to_owned() }]);
         let reply = match self.propose(partition_of(id), &both).await? {
             Reply::Batch(mut replies) if replies.len() == 2 => replies.remove(0),

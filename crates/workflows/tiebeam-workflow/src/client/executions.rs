@@ -18,7 +18,7 @@ impl Workflows {
     pub fn execution_report<'a>(&'a self, id: &'a str) -> BoxFuture<'a, Result<ExecutionReport, HistoryError>> {
         Box::pin(async move {
             let (details, journal) = self.details_and_journal(id).await?;
-            if details.version == 0 {
+            if details.is_code() {
                 return Ok(ExecutionReport::default());
             }
             self.replay(details, journal, history::report).await

@@ -6,6 +6,7 @@ use tiebeam_log::ClientError;
 
 use super::{Workflows, WorkflowsError, partition_of};
 use crate::command::{Refusal, Reply};
+use crate::query::CODE_VERSION;
 
 impl Workflows {
     /// Returns the `reply` to a start of `definition` as `id`, or a refusal if that has found an instance of another
@@ -28,8 +29,8 @@ impl Workflows {
             let source = ClientError { group: self.routes[partition as usize].group, waited: Duration::ZERO, last };
             return Err(WorkflowsError::Client { partition, source });
         };
-        let is_code = existing.version == 0;
-        let is_same = existing.view.definition == definition && is_code == (version == 0);
+        let is_code = existing.is_code();
+        let is_same = existing.view.definition == definition && is_code == (version == CODE_VERSION);
         // Release 0.1.0 didn't keep the definitions of finished instances.
         if is_same || existing.view.definition.is_empty() {
             return Ok(reply);

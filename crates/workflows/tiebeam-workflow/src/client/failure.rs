@@ -22,8 +22,8 @@ impl Workflows {
     /// example because its compensations run, the request is durable.
     ///
     /// # Errors
-    /// [`OperateError::Status`] if the instance is stuck and has something to compensate: an operator must cancel, retry
-    /// or resolve it. Otherwise as [`Workflows::cancel`].
+    /// [`OperateError::Status`] if the instance is stuck and has something to compensate: an operator must cancel,
+    /// retry or resolve it. Otherwise as [`Workflows::cancel`].
     pub fn stop<'a>(&'a self, id: &'a str, why: &'a Failure) -> BoxFuture<'a, Result<(), OperateError>> {
         Box::pin(async move {
             let mut reason = why.to_reason(REASON_BYTES_MAX);
@@ -56,10 +56,14 @@ impl Workflows {
     async fn may_need_compensation(&self, id: &str) -> Result<bool, WorkflowsError> {
         let Some(details) = self.details(id).await? else { return Ok(false) };
         let journal: Vec<_> = effective(&self.recorded_events(id).await?).into_iter().cloned().collect();
-        if details.version == 0 {
-            return Ok(journal.iter().any(|of| matches!(of.event, Event::StepStarted { compensable: true, .. })));
+        if details.is_code() {
+            return Ok(journal
+                .iter()
+                .any(|recorded| matches!(recorded.event, Event::StepStarted { compensable: true, .. })));
         }
-        if !is_compacted(&journal) && !journal.iter().any(|of| matches!(of.event, Event::ExecutionStarted { .. })) {
+        if !is_compacted(&journal)
+            && !journal.iter().any(|recorded| matches!(recorded.event, Event::ExecutionStarted { .. }))
+        {
             return Ok(false);
         }
         match self.replay(details, journal, history::needs_compensation).await {
@@ -86,7 +90,7 @@ impl Workflows {
                 Status::Cancelled => return Ok(Some(Failure::from_reason(&self.cancel_reason(details).await?))),
                 Status::Running | Status::Compensating | Status::Stuck | Status::Completed => return Ok(None),
             }
-            if details.version > 0 && details.has_history {
+            if !details.is_code() && details.has_history {
                 let journal = self.recorded_events(&view.id).await?;
                 match self.replay(details.clone(), journal, history::failure).await {
                     Ok(Some(failure)) => return Ok(Some(failure)),

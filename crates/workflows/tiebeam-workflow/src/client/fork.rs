@@ -188,7 +188,7 @@ impl Workflows {
             return Err(ForkError::Compacted(id.clone()));
         }
 
-        let positions = if details.version == 0 {
+        let positions = if details.is_code() {
             (0..journal.len()).collect()
         } else {
             self.replay(details.clone(), journal.to_vec(), history::positions).await?
@@ -196,7 +196,7 @@ impl Workflows {
         let count = positions.len() as u64;
         let position = usize::try_from(event - 1).ok().and_then(|index| positions.get(index).copied());
         let position = position.ok_or_else(|| ForkError::NoEvent { id: id.clone(), event, count })?;
-        if details.version > 0 && redrives(&journal[..=position]).next().is_some() {
+        if !details.is_code() && redrives(&journal[..=position]).next().is_some() {
             return Err(ForkError::Redriven(id.clone()));
         }
 
@@ -206,7 +206,7 @@ impl Workflows {
         };
         let kept: Vec<RecordedEvent> = before.filter(is_kept).cloned().collect();
 
-        let has_effects = if details.version == 0 {
+        let has_effects = if details.is_code() {
             kept.iter().any(|recorded| matches!(recorded.event, Event::StepStarted { compensable: true, .. }))
         } else {
             self.replay(details.clone(), kept.clone(), history::needs_compensation).await?

@@ -159,7 +159,7 @@ impl Workflows {
     pub fn history<'a>(&'a self, id: &'a str) -> BoxFuture<'a, Result<Vec<HistoryEntry>, HistoryError>> {
         Box::pin(async move {
             let (details, journal) = self.details_and_journal(id).await?;
-            if details.version == 0 {
+            if details.is_code() {
                 return Ok(history::of_code(&journal));
             }
             self.replay(details, journal, history::of_execution).await
@@ -182,7 +182,7 @@ impl Workflows {
             tiebeam_world::consume_budget().await;
             dry_run::check(&outcome)?;
             let (details, journal) = self.details_and_journal(id).await?;
-            if details.version == 0 {
+            if details.is_code() {
                 return Err(DryRunError::Code(id.to_owned()));
             }
             if is_compacted(&journal) {
@@ -204,7 +204,7 @@ impl Workflows {
     pub fn execution_history<'a>(&'a self, id: &'a str) -> BoxFuture<'a, Result<Vec<HistoryEvent>, HistoryError>> {
         Box::pin(async move {
             let (details, journal) = self.details_and_journal(id).await?;
-            if details.version == 0 {
+            if details.is_code() {
                 return Ok(Vec::new());
             }
             self.replay(details, journal, history::events_of_execution).await

@@ -58,6 +58,6 @@ impl Workflows {
             return Ok(false);
         }
         // A deployed definition has a version, and needs no code.
-        Ok(self.details(&instance.id).await?.is_some_and(|details| details.version == 0))
+        Ok(self.details(&instance.id).await?.is_some_and(|details| details.is_code()))
     }
 }

@@ -142,8 +142,9 @@ impl Workflows {
         all: Vec<Operation>,
     ) -> BoxFuture<'_, Result<Reply, WorkflowsError>> {
         Box::pin(async move {
-            let command =
-                |of: &Operation| if let Operation::Command(command) = of { Some(command.clone()) } else { None };
+            let command = |operation: &Operation| {
+                if let Operation::Command(command) = operation { Some(command.clone()) } else { None }
+            };
             if let Some(commands) = all.iter().map(command).collect() {
                 return self.propose(partition, &Command::Batch(commands)).await;
             }
@@ -176,7 +177,9 @@ impl Workflows {
     async fn search_by_list(&self, search: &Search) -> Result<Vec<Found>, WorkflowsError> {
         let limit = if search.attributes.is_empty() { search.limit } else { 0 };
         let all = self.list(&InstanceFilter { before: search.bound(), ..search.filter.clone() }, limit).await?;
-        let recent = all.into_iter().take_while(|of| search.started_from_ms.is_none_or(|from| of.started_ms >= from));
+        let recent = all
+            .into_iter()
+            .take_while(|instance| search.started_from_ms.is_none_or(|from| instance.started_ms >= from));
         Ok(recent.map(|details| Found { details, attributes: Attributes::new() }).collect())
     }
 

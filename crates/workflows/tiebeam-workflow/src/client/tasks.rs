@@ -21,8 +21,8 @@ use crate::query::{Answer, OpenTask, Query};
 /// The pause after the chosen tasks were taken by others, because the replica that returned them may lag behind.
 const CONTENTION_DELAY: Duration = Duration::from_millis(20);
 
-/// How long a worker waits for the tasks of other partitions once it has some. Without them all workers would compete for
-/// the tasks of the nearest partition, and leave the others waiting.
+/// How long a worker waits for the tasks of other partitions once it has some. Without them all workers would compete
+/// for the tasks of the nearest partition, and leave the others waiting.
 const GATHER_TIMEOUT: Duration = Duration::from_millis(20);
 
 /// The most tasks that a worker tries to take before it looks again which are left.
@@ -62,8 +62,8 @@ impl Workflows {
 
     /// As [`Workflows::take_task`], for a server that has yet to send the task to its worker.
     ///
-    /// Returns `None` once `stopping` is true. A clone of that receiver lives until the task is confirmed or released, so
-    /// that the server can wait for it.
+    /// Returns `None` once `stopping` is true. A clone of that receiver lives until the task is confirmed or released,
+    /// so that the server can wait for it.
     ///
     /// # Errors
     /// As [`Workflows::take_task`].
@@ -107,8 +107,8 @@ impl Workflows {
         if open.is_empty() { self.open_tasks(activity, Some(timeout)).await } else { Ok(open) }
     }
 
-    /// Returns the oldest tasks of the partitions that answer quickly. With `wait`, returns those of the first partition
-    /// that gets any in that time.
+    /// Returns the oldest tasks of the partitions that answer quickly. With `wait`, returns those of the first
+    /// partition that gets any in that time.
     async fn open_tasks(&self, activity: &str, wait: Option<Duration>) -> Result<Vec<OpenTask>, WorkflowsError> {
         let query = Query::OpenTasks { activity: activity.to_owned() };
         let query_one = |partition| {

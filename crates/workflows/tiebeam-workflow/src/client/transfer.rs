@@ -84,9 +84,9 @@ impl Workflows {
         Box::pin(async move {
             let each =
                 try_join_all((0..PARTITIONS).map(|partition| self.count(partition, ExportQuery::Contents))).await?;
-            let instances = each.iter().map(|of| of.instances).sum();
-            let definitions = each.iter().map(|of| of.definitions).sum();
-            let has_actors = each.iter().any(|of| of.has_actors);
+            let instances = each.iter().map(|contents| contents.instances).sum();
+            let definitions = each.iter().map(|contents| contents.definitions).sum();
+            let has_actors = each.iter().any(|contents| contents.has_actors);
             Ok(Contents { instances, definitions, has_actors })
         })
     }

@@ -167,9 +167,15 @@ impl Backlog {
 
     /// Returns why the instances of each queue wait.
     pub(super) fn views(&self) -> BTreeMap<QueueKey, QueueView> {
-        let view =
-            |of: &Queue| QueueView { reason: self.reason(of), last_ahead_of_code: of.ahead_of_code.last().copied() };
-        self.queues.iter().filter(|(_, of)| !of.is_empty()).map(|(key, queue)| (key.clone(), view(queue))).collect()
+        let view = |queue: &Queue| QueueView {
+            reason: self.reason(queue),
+            last_ahead_of_code: queue.ahead_of_code.last().copied(),
+        };
+        self.queues
+            .iter()
+            .filter(|(_, queue)| !queue.is_empty())
+            .map(|(key, queue)| (key.clone(), view(queue)))
+            .collect()
     }
 
     fn reason(&self, queue: &Queue) -> WaitReason {

@@ -37,6 +37,7 @@ pub(super) async fn offer_to_new_hosts<R: Replica>(replica: R, proposer: Propose
     }
 }
 
+/// Offers the dropped signals again to the queued instances of `workflows`, a page of instances at a time.
 async fn offer<R: Replica>(
     replica: R,
     proposer: &Proposer,

@@ -281,8 +281,8 @@ impl Runner {
         self.compact_if_due().await.map_err(|error| Halt::MustReload(error.to_string()))
     }
 
-    /// Handles a request to cancel, or else the timeout of the execution if it is due. `deadline_ms` stands for the timer
-    /// of an execution whose start isn't recorded.
+    /// Handles a request to cancel, or else the timeout of the execution if it is due. `deadline_ms` stands for the
+    /// timer of an execution whose start isn't recorded.
     async fn cancel_or_time_out(&mut self, deadline_ms: Option<i64>) -> Result<(), Halt> {
         if let Some((number, event)) = self.cancel_request() {
             self.apply_message(number, event).await

@@ -96,8 +96,8 @@ impl Mismatch {
         self.is_declined.load(Ordering::Relaxed) || self.is_unreadable()
     }
 
-    /// Takes note of why a run has stopped. A mismatch stops it without a record if newer code has recorded a patch; then
-    /// the instance waits for that code however long it takes.
+    /// Takes note of why a run has stopped. A mismatch stops it without a record if newer code has recorded a patch;
+    /// then the instance waits for that code however long it takes.
     pub(super) fn run_stopped(&self, why: &str) {
         self.is_declined.fetch_or(is_mismatch(why), Ordering::Relaxed);
     }

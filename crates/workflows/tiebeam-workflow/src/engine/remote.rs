@@ -1,7 +1,8 @@
 //! Runs workflow code on another node than the leader of its partition.
 //!
 //! Each node with workflow code has a `CodeHost`, which is a member of one process group for each workflow. A leader
-//! that lacks the code starts a `Relay` in place of the instance's actor, which hands the instance to one of these hosts.
+//! that lacks the code starts a `Relay` in place of the instance's actor, which hands the instance to one of these
+//! hosts.
 //!
 //! ```text
 //! leader   InstanceSupervisor ── link ── Relay ── Proposer

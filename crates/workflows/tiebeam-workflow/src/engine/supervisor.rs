@@ -322,7 +322,11 @@ impl<R: Replica> InstanceSupervisor<R> {
     async fn instance_stopped(&mut self, running: Running, reason: &ExitReason, ctx: &mut Ctx<Self>) {
         let Running { mut slot, id, host, mismatch, .. } = running;
         if mismatch.is_unreadable() {
-            tracing::info!(instance = id, node = %host.node, "code of a node can't read an input or a signal, trying others");
+            tracing::info!(
+                instance = id,
+                node = %host.node,
+                "code of a node can't read an input or a signal, trying others"
+            );
             // Each node gets a turn, so growing pauses would add up.
             slot.reloads = 0;
         } else if mismatch.is_declined() {

@@ -13,7 +13,8 @@ use super::Partition;
 /// The first byte of an [`ActorBatch`]. Clients can't propose one, since it is no command that the leader admits.
 pub(super) const VERSION: u8 = 5;
 
-/// The key of the row that has the id of the last batch. The tables from here to 127, and from 160 on, belong to actors.
+/// The key of the row that has the id of the last batch. The tables from here to 127, and from 160 on, belong to
+/// actors.
 const LAST_BATCH: [u8; 1] = [32];
 
 /// Changes to the rows of durable actors. Needs cluster version 3. The order of the fields is part of the format.

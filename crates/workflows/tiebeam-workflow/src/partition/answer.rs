@@ -90,9 +90,9 @@ impl Partition {
     pub(crate) fn waiting(&self, id: &str) -> Waiting {
         let instance = self.instances.get(id).filter(|instance| self.is_queued(instance.queue_number));
         let Some(instance) = instance else { return Waiting::default() };
-        let key =
-            QueueKey { definition: instance.start.definition.as_str().into(), is_code: instance.start.version == 0 };
-        let has_request = instance.inbox.messages().iter().any(|of| matches!(of.message, Message::Cancel { .. }));
+        let key = QueueKey { definition: instance.start.definition.as_str().into(), is_code: instance.start.is_code() };
+        let has_request =
+            instance.inbox.messages().iter().any(|received| matches!(received.message, Message::Cancel { .. }));
         Waiting {
             cause: self.engine.cause(id, &key, instance.queue_number, instance.position() > 0),
             is_cancel_pending: has_request && instance.status == Status::Running,
@@ -105,12 +105,15 @@ impl Partition {
         let mut bytes = 0;
         for (place, (id, task)) in self.open_tasks.page(activity) {
             let instance = self.instances.get(id);
-            let Some(of) = instance.as_ref().and_then(|instance| instance.awaited.get(task)) else { continue };
-            bytes += of.input.len();
+            let Some(awaited) = instance.as_ref().and_then(|instance| instance.awaited.get(task)) else { continue };
+            bytes += awaited.input.len();
             if !tasks.is_empty() && bytes > PAGE_BYTES_MAX {
                 break;
             }
-            tasks.push((place, OpenTask { id: id.to_owned(), task, token: of.token.clone(), input: of.input.clone() }));
+            tasks.push((
+                place,
+                OpenTask { id: id.to_owned(), task, token: awaited.token.clone(), input: awaited.input.clone() },
+            ));
         }
         tasks.sort_by_key(|(place, _)| *place);
         tasks.into_iter().map(|(_, task)| task).collect()

@@ -10,6 +10,8 @@ use crate::limits::COMPACTED_BYTES_MAX;
 use crate::query::Status;
 
 impl Partition {
+    /// Replaces the journal of a running instance of a definition by its compacted form. It is a conflict if the
+    /// journal isn't at the position for which the compaction was made.
     pub(super) fn compact(&mut self, compaction: &Compaction) -> Reply {
         let Compaction { ref id, position, term, node, at_ms, .. } = *compaction;
         if term < self.term {
@@ -18,7 +20,7 @@ impl Partition {
         self.term = term;
 
         let Some(instance) = self.instances.get(id) else { return Reply::Unknown };
-        if position != instance.position() || instance.status != Status::Running || instance.start.version == 0 {
+        if position != instance.position() || instance.status != Status::Running || instance.start.is_code() {
             return Reply::Conflict { position: instance.position() };
         }
 
@@ -56,7 +58,7 @@ impl Partition {
     /// Returns whether the engine hasn't had a reason yet to compact a journal. Its next record is then accepted
     /// whatever its size, since only a recorded state can become a checkpoint.
     pub(super) fn is_before_compaction(&self, instance: &Instance) -> bool {
-        self.has_version_4 && instance.start.version > 0 && self.counted_bytes(instance) <= DUE_BYTES
+        self.has_version_4 && !instance.start.is_code() && self.counted_bytes(instance) <= DUE_BYTES
     }
 
     /// Returns whether the journal of `id` is more than half full with `events`, and no compaction is to be expected.

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::command::{Definition, Refusal, Reply};
 use crate::limits::{DEFINITIONS_BYTES_MAX, VERSIONS_MAX};
+use crate::query::CODE_VERSION;
 
 /// Versions of definitions by name.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -36,7 +37,7 @@ pub(super) struct InUse(BTreeMap<String, BTreeMap<u32, u32>>);
 
 impl InUse {
     pub(super) fn add(&mut self, name: &str, version: u32) {
-        if version == 0 {
+        if version == CODE_VERSION {
             return;
         }
         if !self.0.contains_key(name) {

@@ -112,16 +112,16 @@ impl Partition {
         } else {
             (codec::decode_any_size(VERSION, head)?, UnreadCounts::default())
         };
-        let mut of = Self { has_version_4, unread, ..Self::default() };
+        let mut partition = Self { has_version_4, unread, ..Self::default() };
         (
-            (of.next_queue_number, of.term, of.messages, of.counts),
-            of.instances,
-            of.run_queue,
-            of.definitions,
-            of.open_tasks,
-            of.restoration,
+            (partition.next_queue_number, partition.term, partition.messages, partition.counts),
+            partition.instances,
+            partition.run_queue,
+            partition.definitions,
+            partition.open_tasks,
+            partition.restoration,
         ) = fields;
-        of.instances.store = store;
-        Ok(of)
+        partition.instances.store = store;
+        Ok(partition)
     }
 }

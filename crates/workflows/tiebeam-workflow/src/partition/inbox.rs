@@ -116,7 +116,8 @@ impl Inbox {
         }
     }
 
-    /// Puts the messages of `older` before all others. They get new numbers, since a run skips those that it has handled.
+    /// Puts the messages of `older` before all others. They get new numbers, since a run skips those that it has
+    /// handled.
     pub(super) fn prepend(&mut self, older: Self) {
         let mut messages = older.messages;
         for received in &mut messages {
@@ -148,14 +149,16 @@ impl Inbox {
     }
 
     /// Whether a worker has taken a task, and the instance hasn't recorded that yet.
-    pub(super) fn has_take_request(&self, of: u64) -> bool {
-        self.messages.iter().any(|received| matches!(received.message, Message::TakeTask { task, .. } if task == of))
+    pub(super) fn has_take_request(&self, wanted_task: u64) -> bool {
+        self.messages
+            .iter()
+            .any(|received| matches!(received.message, Message::TakeTask { task, .. } if task == wanted_task))
     }
 
     /// Whether the end of the task with this token was reported, and the instance hasn't recorded that yet.
-    pub(super) fn has_outcome(&self, of: &str) -> bool {
+    pub(super) fn has_outcome(&self, wanted_token: &str) -> bool {
         self.messages.iter().any(|Received { message, .. }| match message {
-            Message::ReportTask { token, report, .. } => token == of && *report != TaskReport::Alive,
+            Message::ReportTask { token, report, .. } => token == wanted_token && *report != TaskReport::Alive,
             _ => false,
         })
     }
@@ -175,8 +178,8 @@ impl Inbox {
     }
 }
 
-fn is_heartbeat(message: &Message, of: &str) -> bool {
-    matches!(message, Message::ReportTask { token, report: TaskReport::Alive, .. } if token == of)
+fn is_heartbeat(message: &Message, wanted_token: &str) -> bool {
+    matches!(message, Message::ReportTask { token, report: TaskReport::Alive, .. } if token == wanted_token)
 }
 
 const fn is_outcome(message: &Message) -> bool {

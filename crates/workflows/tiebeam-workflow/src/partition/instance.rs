@@ -13,7 +13,7 @@ use crate::command::{Message, Refusal, StartInstance};
 use crate::compensation::{self, Action, Request, SKIPPED_ATTRIBUTE};
 use crate::event::{Event, StepId};
 use crate::execution::UPDATE_MAP_RUN;
-use crate::query::{Counts, InstanceDetails, InstanceView, Status};
+use crate::query::{CODE_VERSION, Counts, InstanceDetails, InstanceView, Status};
 use crate::search::Attributes;
 use crate::signal::SIGNAL_PREFIX;
 
@@ -63,6 +63,13 @@ pub(crate) struct Start {
     pub(crate) input: Bytes,
     /// 0 if unknown.
     pub(crate) at_ms: i64,
+}
+
+impl Start {
+    /// Returns whether the workflow is written in Rust, and is no deployed definition.
+    pub(crate) const fn is_code(&self) -> bool {
+        self.version == CODE_VERSION
+    }
 }
 
 /// The data to run an instance.
@@ -236,7 +243,7 @@ impl Instance {
 
     /// Whether a record belongs to the cancellation or the compensations of the instance.
     pub(super) fn is_undone_by(&self, events: &[Event]) -> bool {
-        if self.start.version == 0 {
+        if self.start.is_code() {
             return events.iter().all(|event| event.is_undoing() || compensation::is_failure_or_request(event));
         }
         // The compensations of a definition are tasks, with all their events.

@@ -1,7 +1,7 @@
 //! All instances of a partition.
 //!
-//! An instance that runs is *active*: it is in memory, with the newest events of its journal. All others are rows of the
-//! store. A journal grows by chunks, so an event costs the same however long the journal is.
+//! An instance that runs is *active*: it is in memory, with the newest events of its journal. All others are rows of
+//! the store. A journal grows by chunks, so an event costs the same however long the journal is.
 
 mod finished;
 
@@ -119,7 +119,9 @@ impl Instances {
 
     /// Returns the status of an instance, finished or not.
     pub(super) fn status(&self, id: &str) -> Option<Status> {
-        self.get(id).map(|instance| instance.status).or_else(|| self.finished(id).map(|of| of.outcome.status))
+        self.get(id)
+            .map(|instance| instance.status)
+            .or_else(|| self.finished(id).map(|finished| finished.outcome.status))
     }
 
     /// Returns the input and the whole journal of the unfinished `instance`.

@@ -19,8 +19,8 @@
 //! | 131, timers | time, id | |
 //! | 132, removable | text of the definition's name, number of the end | time of the end, id |
 //!
-//! The tables from 32 to 127 and from 160 on belong to durable actors. A text follows its length. A rank is the time of the start and the id, both inverted, so that the newest instance
-//! comes first. Numbers are big-endian.
+//! The tables from 32 to 127 and from 160 on belong to durable actors. A text follows its length. A rank is the time of
+//! the start and the id, both inverted, so that the newest instance comes first. Numbers are big-endian.
 
 use crate::query::Status;
 use crate::search::Rank;

@@ -116,8 +116,10 @@ impl Indexes {
         definition: &str,
     ) -> impl Iterator<Item = (u64, i64, String)> + use<'a> {
         let prefix = Key::removable(definition);
-        let rows =
-            self.removable.get(definition).map(|of| store.scan_from(&prefix.0, &prefix.clone().number(of.first).0));
+        let rows = self
+            .removable
+            .get(definition)
+            .map(|removable| store.scan_from(&prefix.0, &prefix.clone().number(removable.first).0));
         rows.into_iter().flatten().filter_map(|(key, value)| {
             let (finished_ms, id) = codec::decode(ROW_VERSION, &value).ok()?;
             Some((u64::from_be_bytes(*key.last_chunk()?), finished_ms, id))
@@ -127,8 +129,8 @@ impl Indexes {
     /// Makes [`Removable::first`] exact.
     pub(super) fn skip_removed(&mut self, store: &Store, definition: &str) {
         let first = self.removable(store, definition).next();
-        if let Some((of, (number, ..))) = self.removable.get_mut(definition).zip(first) {
-            of.first = number;
+        if let Some((removable, (number, ..))) = self.removable.get_mut(definition).zip(first) {
+            removable.first = number;
         }
     }
 
@@ -136,16 +138,20 @@ impl Indexes {
         self.statistics.add(&listing.definition, listing.status);
         let Some((number, _)) = listing.removable() else { return };
         match self.removable.get_mut(&listing.definition) {
-            Some(of) => *of = Removable { count: of.count + 1, first: of.first.min(number) },
-            None => drop(self.removable.insert(listing.definition.clone(), Removable { count: 1, first: number })),
+            Some(removable) => {
+                *removable = Removable { count: removable.count + 1, first: removable.first.min(number) }
+            }
+            None => {
+                self.removable.insert(listing.definition.clone(), Removable { count: 1, first: number });
+            }
         }
     }
 
     fn discount(&mut self, listing: &Listing) {
         self.statistics.remove(&listing.definition, listing.status);
-        if let Some(of) = listing.removable().and_then(|_| self.removable.get_mut(&listing.definition)) {
-            of.count -= 1;
-            if of.count == 0 {
+        if let Some(removable) = listing.removable().and_then(|_| self.removable.get_mut(&listing.definition)) {
+            removable.count -= 1;
+            if removable.count == 0 {
                 self.removable.remove(&listing.definition);
             }
         }

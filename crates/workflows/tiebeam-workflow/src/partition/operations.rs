@@ -9,7 +9,7 @@ use crate::command::{Message, Refusal, Reply, TaskReport};
 use crate::continuation::RUN_ATTRIBUTE;
 use crate::event::Event;
 use crate::limits::{ATTRIBUTE_VALUE_BYTES_MAX, JOURNAL_BYTES_MAX, JOURNAL_FULL, truncate_error};
-use crate::query::Status;
+use crate::query::{CODE_VERSION, Status};
 use crate::search::Attributes;
 use crate::search::REDRIVE_ATTRIBUTE;
 
@@ -86,7 +86,7 @@ impl Partition {
             return Reply::Resumed;
         }
         let status = found.details.view.status;
-        if found.details.version == 0 || !matches!(status, Status::Failed | Status::Cancelled) {
+        if found.details.is_code() || !matches!(status, Status::Failed | Status::Cancelled) {
             return Reply::NotStuck { status };
         }
         let reply = self.reopen(id, at_ms, Journal::position);
@@ -110,7 +110,7 @@ impl Partition {
 
         let Finished { outcome: Outcome { definition, version, status, started_ms, attempts, .. }, attributes, .. } =
             finished;
-        if version > 0 && !self.definitions.has(&definition, version) {
+        if version != CODE_VERSION && !self.definitions.has(&definition, version) {
             match self.definition(&definition, Some(version)).map(|stored| self.copy_definition(stored)) {
                 Some(Reply::Copied) => {}
                 refused => return refused.unwrap_or(Reply::NotDeployed),

@@ -1,8 +1,8 @@
 //! Fills an empty partition from a backup.
 //!
 //! The snapshot arrives in parts, and replaces the state when it is complete. The rows of a dump go to the store at
-//! once, since they may not fit into memory; the partition counts as empty until then. No instance runs until the restore starts
-//! the partition, since a parent would otherwise miss its child in a partition that isn't restored yet.
+//! once, since they may not fit into memory; the partition counts as empty until then. No instance runs until the
+//! restore starts the partition, since a parent would otherwise miss its child in a partition that isn't restored yet.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};

@@ -30,7 +30,7 @@ impl Partition {
     pub(super) fn forget(&mut self, ids: &[String]) -> Reply {
         let ids = ids.iter().map(String::as_str).collect();
         let is_stored = self.instances.is_stored();
-        let count = self.instances.forget(&ids, |of| !(is_stored && of.state().is_dead_letter()));
+        let count = self.instances.forget(&ids, |listing| !(is_stored && listing.state().is_dead_letter()));
         for id in ids {
             self.forget_signals(id);
         }

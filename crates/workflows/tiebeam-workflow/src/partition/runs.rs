@@ -17,7 +17,7 @@ const INHERITED_BYTES_MAX: usize = 1024 * 1024;
 
 impl Partition {
     pub(super) fn run_number(&self, instance: &Instance) -> u32 {
-        if !self.has_version_4 || instance.start.version > 0 {
+        if !self.has_version_4 || !instance.start.is_code() {
             return FIRST_RUN;
         }
         instance.attributes.get(RUN_ATTRIBUTE).and_then(|number| number.parse().ok()).unwrap_or(FIRST_RUN)

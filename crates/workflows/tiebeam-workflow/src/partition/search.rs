@@ -26,7 +26,7 @@ impl Partition {
                 let (found, resume) = self.search(&search);
                 IndexAnswer::Found { found, resume }
             }
-            IndexQuery::Attributes { id } => IndexAnswer::Attributes(self.find(&id).map(|(of, _)| of.attributes)),
+            IndexQuery::Attributes { id } => IndexAnswer::Attributes(self.find(&id).map(|(found, _)| found.attributes)),
             IndexQuery::Statistics => IndexAnswer::Statistics(self.statistics()),
             IndexQuery::Waiting { id } => IndexAnswer::Waiting(self.waiting(&id)),
             IndexQuery::Signals { id } => IndexAnswer::Signals(self.unread_signals(&id)),
@@ -70,7 +70,8 @@ impl Partition {
     /// Counts the unfinished instances whose journal is more than half full.
     #[must_use]
     pub fn large_journals(&self) -> u64 {
-        let active = self.instances.active().filter(|(_, of, _)| of.attributes.contains_key(JOURNAL_ATTRIBUTE));
+        let active =
+            self.instances.active().filter(|(_, instance, _)| instance.attributes.contains_key(JOURNAL_ATTRIBUTE));
         (active.count()
             + self.ranks(Key::by_attribute(JOURNAL_ATTRIBUTE, LARGE), None).filter(|(_, is_listed)| *is_listed).count())
             as u64
@@ -114,8 +115,8 @@ impl Partition {
         let definition = search.filter.definition.as_deref();
         let counted = &self.instances.indexes.statistics.definitions;
         let exists = |state: &State| match definition {
-            Some(name) => counted.get(name).is_some_and(|of| of.count(state.status()) > 0),
-            None => counted.values().any(|of| of.count(state.status()) > 0),
+            Some(name) => counted.get(name).is_some_and(|statistics| statistics.count(state.status()) > 0),
+            None => counted.values().any(|statistics| statistics.count(state.status()) > 0),
         };
         let states = State::all().filter(|state| matches_state(search, *state)).filter(exists);
         states.map(|state| Key::by_state(definition, state)).collect()

@@ -125,9 +125,9 @@ impl Partition {
         let id = start.id.clone();
         let sent_ms = start.at_ms;
         let started = if let Some((found, _)) = self.find(&id) {
-            let is_code = found.details.version == 0;
+            let is_code = found.details.is_code();
             let view = found.details.view;
-            if view.definition != start.definition || is_code != (start.version == 0) {
+            if view.definition != start.definition || is_code != start.is_code() {
                 return Reply::Refused(Refusal::IdTaken { definition: view.definition, is_code });
             }
             Reply::AlreadyStarted { status: view.status }
@@ -163,7 +163,8 @@ impl Partition {
         rows::put(&mut self.instances.store, Key::of(keys::UNREAD, id), &inbox);
     }
 
-    /// Keeps the signal that makes a definition fail with this record, because a retry undoes the event that has read it.
+    /// Keeps the signal that makes a definition fail with this record, because a retry undoes the event that has read
+    /// it.
     pub(super) fn keep_last_signal(&mut self, id: &str, events: &[Event], received: &[u64]) {
         if !self.has_version_4 || !matches!(events, [.., Event::TaskSucceeded { .. }, Event::Failed { .. }]) {
             return;
@@ -199,8 +200,8 @@ impl Partition {
         }
     }
 
-    /// Counts the signals that the code of an instance drops with this record, and copies them to a row. There they take
-    /// no room from signals that the code can read.
+    /// Counts the signals that the code of an instance drops with this record, and copies them to a row. There they
+    /// take no room from signals that the code can read.
     pub(super) fn keep_dropped_signals(&mut self, id: &str, events: &[Event], received: &[u64]) {
         if !self.has_version_4 || !events.iter().any(signal::is_dropped_by) {
             return;

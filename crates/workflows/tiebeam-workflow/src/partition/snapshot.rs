@@ -1,5 +1,6 @@
-//! Encodes a whole partition as a sequence of values, each after its length. A value may exceed the size limit of messages: a
-//! full journal still accepts the end of its instance, and a stuck instance can be resumed any number of times.
+//! Encodes a whole partition as a sequence of values, each after its length. A value may exceed the size limit of
+//! messages: a full journal still accepts the end of its instance, and a stuck instance can be resumed any number of
+//! times.
 //!
 //! `[length u32 LE][value]*`: the head, the definitions in order of name, the unfinished instances in order of id, the
 //! finished ones in the order in which they finished. Each value begins with the version of the format. Version 1 had

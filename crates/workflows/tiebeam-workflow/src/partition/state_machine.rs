@@ -88,7 +88,7 @@ impl StateMachine for Partition {
             return failure().map_or(answer, IndexAnswer::Refused).encode();
         }
         let answer =
-            Query::decode(request).map_or_else(|error| Answer::Refused(error.to_string()), |of| self.answer(of));
+            Query::decode(request).map_or_else(|error| Answer::Refused(error.to_string()), |query| self.answer(query));
         failure().map_or(answer, Answer::Refused).encode()
     }
 

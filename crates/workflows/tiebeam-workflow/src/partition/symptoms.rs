@@ -116,14 +116,17 @@ impl Partition {
         found.map(|(found, _)| found.details).max_by_key(|details| details.started_ms)
     }
 
+    /// Returns the newest error of a compensating instance if its compensation has failed often enough to be reported.
+    /// In code, a compensation that has long had no event is reported too.
     fn compensation_error(&self, id: &str, instance: &Instance, now_ms: i64) -> Option<String> {
         let chunks = (0..instance.chunks).rev().map(|number| rows::chunk(&self.instances.store, id, number));
         let older = chunks.flat_map(|chunk| chunk.journal.events.into_iter().rev()).map(Cow::Owned);
         let newest_first = instance.tail.events().iter().rev().map(Cow::Borrowed).chain(older);
 
-        if instance.start.version == 0 {
+        if instance.start.is_code() {
             let is_overdue = now_ms.saturating_sub(instance.last_ms) >= COMPENSATION_MS_MAX;
             let mut recent = newest_first.take(EVENTS_MAX);
+            // The start of a compensation says nothing about how its attempts end.
             let last = recent.find(|event| !matches!(**event, Event::CompensationStarted { .. }));
             return match last.as_deref() {
                 Some(Event::StepFailed { step, attempt, error, .. }) if compensation::undone_step(step).is_some() => {
@@ -133,6 +136,7 @@ impl Partition {
             };
         }
 
+        // Only the failures since the last start of a compensation count.
         let mut errors = Vec::new();
         for event in newest_first.take(EVENTS_MAX) {
             match &*event {
@@ -141,6 +145,8 @@ impl Partition {
                 _ => {}
             }
         }
-        (errors.len() >= ATTEMPTS_MIN).then(|| errors.swap_remove(0))
+        let has_failed_often = errors.len() >= ATTEMPTS_MIN;
+        let newest_error = errors.into_iter().next();
+        newest_error.filter(|_| has_failed_often)
     }
 }

@@ -68,7 +68,9 @@ impl Ledger {
         self.reported.retain(|_, at| now.since(*at) < SILENCE_MAX);
         let named: BTreeSet<&Subject> = demands.iter().map(|demand| &demand.subject).collect();
         self.accounts.retain(|subject, account| {
-            account.shares.retain(|of, _| self.reported.contains_key(of) && (*of != node || named.contains(subject)));
+            account
+                .shares
+                .retain(|holder, _| self.reported.contains_key(holder) && (*holder != node || named.contains(subject)));
             !account.shares.is_empty() || !account.is_refilled(now)
         });
         for Demand { subject, limit, held, wanted } in demands {
@@ -111,9 +113,14 @@ impl Ledger {
 
 impl Account {
     fn is_refilled(&mut self, now: Instant) -> bool {
-        self.bucket.as_mut().zip(self.limit.bucket()).is_none_or(|(bucket, of)| bucket.available(now) >= of.capacity)
+        self.bucket
+            .as_mut()
+            .zip(self.limit.bucket())
+            .is_none_or(|(bucket, rate)| bucket.available(now) >= rate.capacity)
     }
 
+    /// Reserves the free permits for the nodes that want some, in turn. Returns the time until the next token if the
+    /// rate has held one back.
     fn reserve(&mut self, now: Instant) -> Option<Duration> {
         let used = |share: &Share| u64::from(share.held) + u64::from(share.reserved[0]) + u64::from(share.reserved[1]);
         let used: u64 = self.shares.values().map(used).sum();

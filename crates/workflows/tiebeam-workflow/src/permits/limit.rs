@@ -120,7 +120,7 @@ impl Limits {
 
     pub(super) fn is_empty(&self) -> bool {
         let is_empty =
-            |rules: &LimitRules| rules.named.values().chain([&rules.others]).all(|of| *of == Limit::default());
+            |rules: &LimitRules| rules.named.values().chain([&rules.others]).all(|limit| *limit == Limit::default());
         is_empty(&self.definitions) && is_empty(&self.endpoints)
     }
 }

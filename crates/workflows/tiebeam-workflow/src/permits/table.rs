@@ -171,8 +171,8 @@ impl Permits {
     }
 
     /// Returns the definitions whose instances have waited for `concurrency` during another
-    /// [`STALL_WARNING_INTERVAL`], while only waiting parents had places here. A node doesn't know what the instances on
-    /// other nodes do, so this is no proof of a deadlock.
+    /// [`STALL_WARNING_INTERVAL`], while only waiting parents had places here. A node doesn't know what the instances
+    /// on other nodes do, so this is no proof of a deadlock.
     pub(super) fn take_stalled(&self, now: Instant) -> Vec<String> {
         let mut table = lock(&self.0.table);
         let Table { limits, entries, .. } = &mut *table;
@@ -193,7 +193,8 @@ impl Permits {
         stalled
     }
 
-    /// Returns the definitions whose stall has lasted for [`STALL_WARNING_INTERVAL`], except those that a user has paused.
+    /// Returns the definitions whose stall has lasted for [`STALL_WARNING_INTERVAL`], except those that a user has
+    /// paused.
     pub(crate) fn stalled(&self, now: Instant) -> Vec<String> {
         let table = lock(&self.0.table);
         let mut stalled = Vec::new();

@@ -49,8 +49,14 @@ pub(super) struct MemoryLogs {
 
 struct Log {
     partition: Mutex<Partition>,
-    /// The number of applied commands, and when the last one was applied.
-    applied: watch::Sender<(u64, Instant)>,
+    applied: watch::Sender<Applied>,
+}
+
+/// The number of applied commands, and when the last one was applied.
+#[derive(Clone, Copy, Debug)]
+struct Applied {
+    count: u64,
+    last_at: Instant,
 }
 
 /// The replica of an engine, which leads from the beginning and until it is killed.
@@ -64,7 +70,7 @@ pub(super) struct MemoryReplica {
 impl MemoryLogs {
     pub(super) fn new(clock: ClusterClock) -> Self {
         let log = |_| {
-            let applied = watch::Sender::new((0, tiebeam_world::now()));
+            let applied = watch::Sender::new(Applied { count: 0, last_at: tiebeam_world::now() });
             Arc::new(Log { partition: Mutex::new(Partition::new()), applied })
         };
         Self { logs: (0..PARTITIONS).map(log).collect(), clock, dispatcher: Dispatcher::default(), gives_up: false }
@@ -101,7 +107,7 @@ impl MemoryLogs {
 
     /// Returns for how long nothing has happened and the likely cause, if a further wait seems to be in vain.
     fn standstill(&self) -> Option<(Duration, String)> {
-        let idle = tiebeam_world::now().since(self.logs.iter().map(|log| log.applied.borrow().1).max()?);
+        let idle = tiebeam_world::now().since(self.logs.iter().map(|log| log.applied.borrow().last_at).max()?);
         if idle < STUCK_IDLE_MAX {
             return None;
         }
@@ -145,9 +151,9 @@ impl Log {
         if let Err(refusal) = partition.admit(&command, ClusterVersion::NEWEST) {
             return refusal;
         }
-        let index = self.applied.borrow().0 + 1;
+        let index = self.applied.borrow().count + 1;
         let reply = partition.apply(index, &command);
-        self.applied.send_replace((index, tiebeam_world::now()));
+        self.applied.send_replace(Applied { count: index, last_at: tiebeam_world::now() });
         reply
     }
 
@@ -174,7 +180,7 @@ impl LogClient for MemoryLogs {
         let wakes_ms = self.logs.iter().filter_map(|log| lock(&log.partition).next_wake_ms());
         let Some(wake_ms) = wakes_ms.min().filter(|at_ms| *at_ms < i64::MAX) else { return Duration::ZERO };
         // After a recent change, an instance may still turn out to lack its code.
-        let idle_times = self.logs.iter().map(|log| tiebeam_world::now().since(log.applied.borrow().1));
+        let idle_times = self.logs.iter().map(|log| tiebeam_world::now().since(log.applied.borrow().last_at));
         idle_times.fold(time_between(self.now_ms(), wake_ms).min(SLEEP_STEP), Duration::min)
     }
 
@@ -248,6 +254,6 @@ impl Replica for MemoryReplica {
 
     async fn applied_past(&self, count: u64) -> u64 {
         let mut applied = self.log.applied.subscribe();
-        applied.wait_for(|(applied, _)| *applied > count).await.expect("the log holds the sender").0
+        applied.wait_for(|applied| applied.count > count).await.expect("the log holds the sender").count
     }
 }

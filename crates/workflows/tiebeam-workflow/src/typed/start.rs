@@ -40,8 +40,8 @@ impl Workflows {
         workflow_or_id.start_with(self, id_or_name, input)
     }
 
-    /// Sends `signal` to the instance `id`, and waits until that is durable. If there is no such instance, the same commit
-    /// starts it with `input`. Signals of one name with the same `idempotency_key` count once.
+    /// Sends `signal` to the instance `id`, and waits until that is durable. If there is no such instance, the same
+    /// commit starts it with `input`. Signals of one name with the same `idempotency_key` count once.
     ///
     /// # Errors
     /// [`StartError`]; a finished instance refuses the signal. This needs cluster version 4.
@@ -72,7 +72,8 @@ impl Workflows {
 
     async fn start_one(&self, new: NewInstance) -> Result<Started, StartError> {
         let results = self.start_in_partition(partition_of(&new.id), vec![(0, new)], i64::MIN).await;
-        results.into_iter().next().expect("one result for each").1
+        let (_, result) = results.into_iter().next().expect("one result for each");
+        result
     }
 }
 

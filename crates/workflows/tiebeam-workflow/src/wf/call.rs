@@ -41,7 +41,8 @@ impl Wf {
     /// Runs `work` as the step `name` and records its result, as [`Step::run`] does. Each attempt calls a clone of
     /// `work`. A replay can't see the values that `work` captures, so use [`Wf::call_with`] for a step with an input.
     ///
-    /// Within `work`, `?` takes any error, and the step is then retried. See [`AttemptError`] for errors that are final.
+    /// Within `work`, `?` takes any error, and the step is then retried. See [`AttemptError`] for errors that are
+    /// final.
     ///
     /// ```
     /// # use tiebeam_workflow::{Retry, Wf, WorkflowError};
@@ -66,8 +67,8 @@ impl Wf {
         TypedStep { planned: Some((self.step(name), Box::new(start))), running: None }
     }
 
-    /// As [`Wf::call`], but passes `input` to `work`, and records a fingerprint of it. If a replay comes to the step with
-    /// another input, the instance is stuck instead of getting a result that belongs to the first input.
+    /// As [`Wf::call`], but passes `input` to `work`, and records a fingerprint of it. If a replay comes to the step
+    /// with another input, the instance is stuck instead of getting a result that belongs to the first input.
     ///
     /// The fingerprint ignores the order of maps and hash sets, and fields that are `None`. Fingerprints are recorded
     /// from cluster version 4 on.

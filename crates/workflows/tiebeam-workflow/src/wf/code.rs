@@ -84,7 +84,8 @@ impl Code {
     fn poll_once(&mut self, cx: &mut Context<'_>) -> Option<String> {
         let future = self.future.as_mut()?;
         loop {
-            // Unwind safety: the code is dropped after a panic, and the state that it shares with its run is consistent.
+            // Unwind safety: the code is dropped after a panic, and the state that it shares with its run is
+            // consistent.
             match catch_unwind(AssertUnwindSafe(|| future.as_mut().poll(cx))) {
                 Err(panic) => {
                     break self.run.state().halt(format!("code panicked: {}", tiebeam_world::panic_message(&*panic)));

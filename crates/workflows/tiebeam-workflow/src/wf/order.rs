@@ -2,7 +2,8 @@
 //!
 //! If each recorded step returned at once, the first branch of a race would win before the others had asked for their
 //! steps, and concurrent branches would ask for steps of the same name in another order than they first did. So a step
-//! that overlapped with others waits on replay, too. Whenever the code can't continue, the earliest outcome is released.
+//! that overlapped with others waits on replay, too. Whenever the code can't continue, the earliest outcome is
+//! released.
 //!
 //! New outcomes wait in the same way before they are recorded. Otherwise the first run could take several at once, and
 //! ask for the next steps in another order than a replay does.

@@ -239,8 +239,8 @@ impl Run {
         (step, claim)
     }
 
-    /// Records a further start of a step that an earlier run has left unfinished, and returns its ticket. That counts the
-    /// possible re-execution, and makes the journal refuse any late record of the previous leader.
+    /// Records a further start of a step that an earlier run has left unfinished, and returns its ticket. That counts
+    /// the possible re-execution, and makes the journal refuse any late record of the previous leader.
     ///
     /// This waits for the end of the replay, in which the code drops the steps that have lost a race.
     pub(super) async fn restart(&self, start: Event) -> u32 {

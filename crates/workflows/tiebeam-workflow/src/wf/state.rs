@@ -322,6 +322,8 @@ impl State {
         None
     }
 
+    /// Notes that the code has asked for `step`, and returns its recorded outcome or the terms on which it may run. The
+    /// start of a new step is buffered, unless the run is ending.
     pub(super) fn claim(&mut self, step: &StepId, declared: StepDeclaration, term: u64) -> Claim {
         let compensable = declared.compensation.is_some();
         if self.steps.contains_key(step) {
@@ -374,7 +376,8 @@ impl State {
         self.drop_unstarted();
         if self.cancelled.is_some() {
             // Steps that the code doesn't know any more matter only if they have to be undone.
-            let is_due = |of: &StepState| !of.claimed && of.compensable && !of.compensated && of.may_have_had_effect();
+            let is_due =
+                |step: &StepState| !step.claimed && step.compensable && !step.compensated && step.may_have_had_effect();
             if let Some((step, _)) = self.steps.iter().find(|(_, step_state)| is_due(step_state)) {
                 self.halt_changed(format!("code changed: {step} has to be compensated, code doesn't reach it"));
             }
@@ -505,6 +508,7 @@ impl State {
         self.waits.values().map(Wait::until_ms).min()
     }
 
+    /// Removes the buffered starts of steps that haven't begun, and lowers the counts of events accordingly.
     pub(super) fn drop_unstarted(&mut self) {
         let before = self.buffer.len();
         let durable = self.durable;
@@ -536,7 +540,7 @@ impl State {
 
     /// Returns whether the code has asked for a recorded step, but not for an earlier one.
     fn has_skipped_a_step(&self) -> bool {
-        let ranks = |claimed| self.steps.values().filter(move |of| of.claimed == claimed).map(|of| of.rank);
+        let ranks = |claimed| self.steps.values().filter(move |step| step.claimed == claimed).map(|step| step.rank);
         ranks(false).min().zip(ranks(true).max()).is_some_and(|(unclaimed, claimed)| unclaimed < claimed)
     }
 

@@ -295,8 +295,9 @@ pub(super) fn sort(evaluator: &mut Evaluator<'_>, arguments: Vec<Data>) -> Resul
         None => {
             let numbers = items.iter().all(|item| item.as_f64().is_some());
             if items.len() > 1 && !numbers && !items.iter().all(|item| item.as_str().is_some()) {
-                let message = "The single argument form of the sort function can only be applied to an array of strings \
-                               or an array of numbers.  Use the second argument to specify a comparison function";
+                let message = "The single argument form of the sort function can only be applied to an array of \
+                               strings or an array of numbers.  Use the second argument to specify a comparison \
+                               function";
                 return Err(Error::new("D3070", message));
             }
 

@@ -38,8 +38,8 @@ pub(super) fn average(_: &mut Evaluator<'_>, arguments: Vec<Data>) -> Result<Dat
     aggregate(arguments, |numbers| numbers.iter().sum::<f64>() / numbers.len() as f64)
 }
 
-fn map_number(arguments: Vec<Data>, of: impl Fn(f64) -> f64) -> Result<Data, Error> {
-    Arguments::new(arguments).number().map_or(Ok(Data::Undefined), |number| finite(of(number)))
+fn map_number(arguments: Vec<Data>, function: impl Fn(f64) -> f64) -> Result<Data, Error> {
+    Arguments::new(arguments).number().map_or(Ok(Data::Undefined), |number| finite(function(number)))
 }
 
 pub(super) fn floor(_: &mut Evaluator<'_>, arguments: Vec<Data>) -> Result<Data, Error> {

@@ -312,7 +312,8 @@ fn substitute(template: &str, found: &Match<'_>, result: &mut String, bytes_max:
             let digits_max = found.groups.len().max(1).to_string().len();
             let digits = rest.bytes().take(digits_max).take_while(u8::is_ascii_digit).count();
             let number = |digits: usize| rest[..digits].parse::<usize>().ok();
-            let digits = if digits > 1 && number(digits) > Some(found.groups.len()) { digits - 1 } else { digits };
+            let is_no_group = number(digits).is_some_and(|group| group > found.groups.len());
+            let digits = if digits > 1 && is_no_group { digits - 1 } else { digits };
             match number(digits) {
                 None => result.push('$'),
                 Some(group) => {

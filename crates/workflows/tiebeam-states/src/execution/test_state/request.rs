@@ -124,6 +124,8 @@ pub(super) fn check_context(context: &Value, state: &State) -> Result<(), TestSt
     Ok(())
 }
 
+/// Reads the request's mock and checks that it fits `state`. Returns `None` if there is none, which is an error for a
+/// `Map` or `Parallel` state.
 pub(super) fn mock(request: &Value, state: &State) -> Result<Option<Mock>, TestStateError> {
     let takes_mock = matches!(state.kind, StateKind::Task(_) | StateKind::Parallel { .. } | StateKind::Map(_));
     let Some(mock) = request.get("mock") else {

@@ -189,7 +189,9 @@ fn describe(ended: &InstanceDetails, end: Completion) -> Fields {
     };
 
     let mut description = Fields::new();
-    let mut add = |name: &str, value: Value| drop(description.insert(name.into(), value));
+    let mut add = |name: &str, value: Value| {
+        description.insert(name.into(), value);
+    };
     add("ExecutionArn", arn("execution", &view.id));
     add("StateMachineArn", arn("stateMachine", &view.definition));
     add("Name", view.id.rsplit(':').next().unwrap_or_default().into());

@@ -111,7 +111,8 @@ impl Runner {
             Message::TakeTask { task, worker } => {
                 (Some(*task), Event::TaskStarted { task: *task, worker: worker.clone() })
             }
-            // A heartbeat is recorded only when a timer is due. Otherwise a task that runs for days would fill the journal.
+            // A heartbeat is recorded only when a timer is due. Otherwise a task that runs for days would fill the
+            // journal.
             Message::ReportTask { report: TaskReport::Alive, .. } if due_ms.is_none() => {
                 return Some(ReportAction::Defer);
             }

@@ -12,8 +12,8 @@ use crate::limits::PARTITIONS;
 use crate::partition::JournalSize;
 use crate::registry::Registry;
 
-/// Describes the actor that runs the workflows of `registry` for other nodes, as the child `id` of a supervisor. Returns
-/// `None` if the registry has no code, or its dispatcher no cluster.
+/// Describes the actor that runs the workflows of `registry` for other nodes, as the child `id` of a supervisor.
+/// Returns `None` if the registry has no code, or its dispatcher no cluster.
 #[must_use]
 pub fn code_host(id: &str, registry: Arc<Registry>) -> Option<ChildSpec> {
     registry.names().next()?;

@@ -84,7 +84,12 @@ impl Handler<HandOver> for Relay {
             Ok(None) => return self.reload("the node stops, or has dropped the parked run", ctx),
             Err(error) => {
                 if matches!(error, CallError::TooLarge | CallError::Incompatible) {
-                    tracing::warn!(instance = self.recorder.id, node = self.recorder.node, %error, "workflow can't be handed to a node with its code");
+                    tracing::warn!(
+                        instance = self.recorder.id,
+                        node = self.recorder.node,
+                        %error,
+                        "workflow can't be handed to a node with its code"
+                    );
                 }
                 return self.reload(&error.to_string(), ctx);
             }
