@@ -86,7 +86,7 @@ impl Logs {
                 && request.instance.is_none_or(|wanted| wanted == *instance)
         });
         let lines = buffers.flat_map(|(_, buffer)| &buffer.lines);
-        let mut lines: Vec<_> = lines.filter(|line| Some(line.sequence) > request.after).collect();
+        let mut lines: Vec<_> = lines.filter(|line| request.after.is_none_or(|after| line.sequence > after)).collect();
         lines.sort_by_key(|line| line.sequence);
 
         let limit = request.limit.min(LOG_LINES_MAX) as usize;

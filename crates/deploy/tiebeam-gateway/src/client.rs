@@ -258,10 +258,10 @@ impl DeploymentClient {
         }
     }
 
-    pub(crate) fn error(&self, of: &Instance, failure: Failure) -> Error {
+    pub(crate) fn error(&self, target: &Instance, failure: Failure) -> Error {
         let service = self.route.service.clone();
-        let instance = of.id.clone();
-        let node = of.node;
+        let instance = target.id.clone();
+        let node = target.node;
         match failure {
             Failure::Busy(reason) | Failure::Unreachable(reason) => Error::NoInstance { service, reason },
             Failure::Lost(reason) => Error::Lost { service, instance, node, reason },

@@ -95,6 +95,8 @@ impl DeploymentClient {
         })
     }
 
+    /// Turns a client's request into one for an instance, without the headers of this hop. Also returns the request's
+    /// extensions, which have the client's side of an upgrade.
     fn prepare(&self, request: Request<Body>) -> Result<(ProxyRequest, Extensions), Error> {
         let (head, body) = request.into_parts();
         if head.method == Method::CONNECT {

@@ -69,14 +69,17 @@ impl Usage {
 /// Decides for `waiter`, which is one of `replicas`. Waiters get their room in order, those of the fast path first.
 pub(crate) fn decide(waiter: &Usage, replicas: &[Usage], budget_bytes: u64, now: Instant) -> Decision {
     let fits_beside = |is_counted: &dyn Fn(&Usage) -> bool| {
-        let counted = replicas.iter().filter(|of| of.is_reserved && is_counted(of));
-        counted.fold(waiter.memory_bytes, |sum, of| sum.saturating_add(of.memory_bytes)) <= budget_bytes
+        let counted = replicas.iter().filter(|replica| replica.is_reserved && is_counted(replica));
+        counted.fold(waiter.memory_bytes, |sum, replica| sum.saturating_add(replica.memory_bytes)) <= budget_bytes
     };
-    if !fits_beside(&|of| of.is_pinned && of.state != Draining) {
+    if !fits_beside(&|replica| replica.is_pinned && replica.state != Draining) {
         return Decision::NoRoom;
     }
 
-    let first = replicas.iter().filter(|of| of.state == Waiting).min_by_key(|of| (!of.is_urgent(), of.since, of.id));
+    let first = replicas
+        .iter()
+        .filter(|replica| replica.state == Waiting)
+        .min_by_key(|replica| (!replica.is_urgent(), replica.since, replica.id));
     if first.is_some_and(|first| first.id != waiter.id) {
         return Decision::Wait(Vec::new());
     }
@@ -84,10 +87,10 @@ pub(crate) fn decide(waiter: &Usage, replicas: &[Usage], budget_bytes: u64, now:
         return Decision::Load;
     }
 
-    let mut candidates: Vec<_> = replicas.iter().filter(|of| of.yields_to(waiter, now)).collect();
-    candidates.sort_by_key(|of| (of.idle_time(now), of.since.nanos.wrapping_neg()));
+    let mut candidates: Vec<_> = replicas.iter().filter(|replica| replica.yields_to(waiter, now)).collect();
+    candidates.sort_by_key(|replica| (replica.idle_time(now), replica.since.nanos.wrapping_neg()));
     let mut drained = Vec::new();
-    while !fits_beside(&|of| of.state != Draining && !drained.contains(&of.id)) {
+    while !fits_beside(&|replica| replica.state != Draining && !drained.contains(&replica.id)) {
         // Nothing goes until enough can.
         let Some(next) = candidates.pop() else { return Decision::Wait(Vec::new()) };
         drained.push(next.id);

@@ -222,8 +222,8 @@ impl Catalog {
     /// Lets a node that loads models read the repository, since others may have no way to the hub. A version keeps its
     /// commit, even if its branch has moved.
     async fn resolve(&self, mut spec: ModelSpec) -> Result<Option<Snapshot>, ModelError> {
-        let source = |of: &ModelSpec| {
-            of.files.clone().and_then(|files| Some((files.repository?, files.revision, of.version.clone())))
+        let source = |spec: &ModelSpec| {
+            spec.files.clone().and_then(|files| Some((files.repository?, files.revision, spec.version.clone())))
         };
         if source(&spec).is_none() {
             return Ok(None);
@@ -293,7 +293,7 @@ impl Catalog {
 
         let is_draining = |replica: &ReplicaReport| replica.model == name && replica.state == Draining;
         while let Some((_, busy)) =
-            self.reports().await.by_node.iter().find(|(_, of)| of.replicas.iter().any(is_draining))
+            self.reports().await.by_node.iter().find(|(_, report)| report.replicas.iter().any(is_draining))
         {
             if now() >= deadline {
                 return Err(Unavailable.because(format!("it still answers requests on {}", busy.node)));
@@ -336,19 +336,25 @@ pub(crate) fn view(declaration: Declaration, reports: &Reports) -> ModelView {
 
     let Declaration { build, snapshot, by, at_ms, spec, .. } = declaration;
     for (_, report) in &reports.by_node {
-        view.replicas.extend(report.replicas.iter().filter(|of| of.model == spec.name).map(|of| of.view(&report.node)));
-        for of in report.failures.iter().filter(|failure| failure.build == build) {
+        view.replicas.extend(
+            report
+                .replicas
+                .iter()
+                .filter(|replica| replica.model == spec.name)
+                .map(|replica| replica.view(&report.node)),
+        );
+        for reported in report.failures.iter().filter(|failure| failure.build == build) {
             let mut failure = ModelFailure::default();
             failure.node = report.node.clone();
-            failure.error = of.error.clone();
-            failure.unresolved = of.is_unresolved;
+            failure.error = reported.error.clone();
+            failure.unresolved = reported.is_unresolved;
             view.failures.push(failure);
         }
     }
 
     view.task = spec.task.to_string();
     view.engine = spec.engine().to_owned();
-    view.commit = snapshot.map(|of| of.commit);
+    view.commit = snapshot.map(|snapshot| snapshot.commit);
     view.memory_bytes = spec.memory.bytes;
     view.replicas_wanted = spec.replicas;
     view.pinned = spec.pinned;

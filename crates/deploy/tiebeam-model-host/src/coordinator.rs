@@ -80,7 +80,11 @@ impl Coordinator {
     pub(crate) async fn forget_failures(&self, declaration: &Declaration) {
         let reports = self.reports(now()).await;
         let forget = &Control::Forget(declaration.spec.name.clone());
-        if reports.by_node.iter().all(|(_, report)| report.replicas.iter().all(|of| of.build != declaration.build)) {
+        if reports
+            .by_node
+            .iter()
+            .all(|(_, report)| report.replicas.iter().all(|replica| replica.build != declaration.build))
+        {
             let failed = reports.by_node.iter().filter(|(_, report)| !report.failures.is_empty());
             join_all(failed.map(|(node, _)| self.send(*node, forget))).await;
         }
@@ -108,7 +112,7 @@ impl Coordinator {
                 continue;
             }
 
-            for Declaration { spec, .. } in declarations.iter().filter(|of| of.spec.pinned) {
+            for Declaration { spec, .. } in declarations.iter().filter(|declaration| declaration.spec.pinned) {
                 if let Err(error) = self.refresh(&spec.name, Priority::Fast).await {
                     tracing::debug!(model = spec.name, %error, "pinned model can't be checked");
                 }
@@ -189,7 +193,8 @@ impl Coordinator {
         let mut silent_since = lock(&self.silent_since);
         let since = |node: &NodeId| (*node, silent_since.get(node).copied().unwrap_or_else(now));
         *silent_since = reports.unanswered.iter().map(|(node, _)| since(node)).collect();
-        Arc::clone(&last.insert((began, reports)).1)
+        let (_, reports) = last.insert((began, reports));
+        Arc::clone(reports)
     }
 }
 
@@ -212,10 +217,10 @@ fn location(mut declaration: Declaration, plan: &Plan, reports: &Reports) -> Res
         return Err(ModelErrorKind::Unavailable.because(reason));
     }
 
-    let replicas = plan.replicas.iter().map(|(node, of)| Replica {
+    let replicas = plan.replicas.iter().map(|(node, report)| Replica {
         node: *node,
-        is_ready: of.state == ModelReplicaState::Ready,
-        requests: of.requests,
+        is_ready: report.state == ModelReplicaState::Ready,
+        requests: report.requests,
     });
     let replicas = match replicas.collect::<Vec<_>>() {
         none if none.is_empty() => Err(placement::explain(&declaration, Purpose::Serve, &reports.by_node)),

@@ -88,7 +88,8 @@ impl Hub {
 
     /// Returns the files that a model needs, at the commit that its revision names now.
     pub(crate) async fn resolve(&self, spec: &ModelSpec) -> Result<Option<Snapshot>, ResolveError> {
-        let Some((files, repository)) = spec.files.as_ref().and_then(|of| Some((of, of.repository.as_ref()?))) else {
+        let Some((files, repository)) = spec.files.as_ref().and_then(|files| Some((files, files.repository.as_ref()?)))
+        else {
             return Ok(None);
         };
 

@@ -121,7 +121,9 @@ impl LifeCycle {
         if own.as_deref().is_some_and(|folder| !Path::is_dir(folder)) {
             return Err(ReplicaError::NoFolder { folder });
         }
-        if let Some((repository, snapshot)) = spec.files.as_ref().and_then(|of| of.repository.as_ref()).zip(snapshot) {
+        if let Some((repository, snapshot)) =
+            spec.files.as_ref().and_then(|files| files.repository.as_ref()).zip(snapshot)
+        {
             self.files.fetch(repository, snapshot, &owner.downloaded).await?;
         }
         Ok(folder)

@@ -42,21 +42,27 @@ impl ModelMetrics {
 }
 
 pub(crate) fn measure(models: &BTreeMap<String, Arc<ModelMetrics>>, scrape: &mut Scrape) {
-    let mut histograms = |name, help, of: fn(&ModelMetrics) -> &Histogram| {
-        scrape.histograms(name, help, ["model"], models.iter().map(|(model, metrics)| ([model], of(metrics))));
+    let mut histograms = |name, help, select: fn(&ModelMetrics) -> &Histogram| {
+        scrape.histograms(name, help, ["model"], models.iter().map(|(model, metrics)| ([model], select(metrics))));
     };
-    histograms("tiebeam_model_batch_size", "The inputs of a batch.", |of| &of.batch_size);
-    histograms("tiebeam_model_queue_seconds", "The time until a request's first batch began.", |of| &of.queue_seconds);
-    histograms("tiebeam_model_load_seconds", "The time that a load took, without its download.", |of| &of.load_seconds);
+    histograms("tiebeam_model_batch_size", "The inputs of a batch.", |model| &model.batch_size);
+    histograms("tiebeam_model_queue_seconds", "The time until a request's first batch began.", |model| {
+        &model.queue_seconds
+    });
+    histograms("tiebeam_model_load_seconds", "The time that a load took, without its download.", |model| {
+        &model.load_seconds
+    });
 
-    let mut counters = |name, help, of: fn(&ModelMetrics) -> &AtomicU64| {
+    let mut counters = |name, help, select: fn(&ModelMetrics) -> &AtomicU64| {
         scrape.counters(
             name,
             help,
             ["model"],
-            models.iter().map(|(model, metrics)| ([model], of(metrics).load(Ordering::Relaxed))),
+            models.iter().map(|(model, metrics)| ([model], select(metrics).load(Ordering::Relaxed))),
         );
     };
-    counters("tiebeam_model_evictions_total", "Replicas that were unloaded to make room.", |of| &of.evictions);
-    counters("tiebeam_model_failures_total", "Loads that have failed, and engines that have ended.", |of| &of.failures);
+    counters("tiebeam_model_evictions_total", "Replicas that were unloaded to make room.", |model| &model.evictions);
+    counters("tiebeam_model_failures_total", "Loads that have failed, and engines that have ended.", |model| {
+        &model.failures
+    });
 }

@@ -70,7 +70,8 @@ async fn unknown() -> Response {
 }
 
 fn describe(declaration: &Declaration) -> Value {
-    json!({ "id": declaration.spec.name, "object": "model", "created": declaration.at_ms / 1_000, "owned_by": "tiebeam" })
+    let created = declaration.at_ms / 1_000;
+    json!({ "id": declaration.spec.name, "object": "model", "created": created, "owned_by": "tiebeam" })
 }
 
 async fn call(

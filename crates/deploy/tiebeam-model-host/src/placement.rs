@@ -40,7 +40,7 @@ pub(crate) fn plan(declaration: &Declaration, purpose: Purpose, reports: &[(Node
     let Declaration { spec, build, .. } = declaration;
     let mut plan = Plan::default();
     let all = reports.iter().flat_map(|(node, report)| report.replicas.iter().map(|replica| (*node, replica)));
-    for (node, replica) in all.filter(|(_, of)| of.model == spec.name && of.state != Draining) {
+    for (node, replica) in all.filter(|(_, replica)| replica.model == spec.name && replica.state != Draining) {
         if replica.build == *build {
             plan.replicas.push((node, replica.clone()));
         } else if purpose == Purpose::Serve && !replica.is_trial {
@@ -57,12 +57,13 @@ pub(crate) fn plan(declaration: &Declaration, purpose: Purpose, reports: &[(Node
         plan.unload.extend(extra.into_iter().map(|(node, replica)| (node, replica.build)));
     }
 
-    let needs_update = |of: &ReplicaReport| purpose == Purpose::Try || of.is_trial || of.is_pinned != spec.pinned;
+    let needs_update =
+        |replica: &ReplicaReport| purpose == Purpose::Try || replica.is_trial || replica.is_pinned != spec.pinned;
     plan.load = plan.replicas.iter().filter(|(_, replica)| needs_update(replica)).map(|(node, _)| *node).collect();
 
     let others = reports.iter().filter(|(node, _)| plan.replicas.iter().all(|(holder, _)| holder != node));
     let mut rooms: Vec<_> =
-        others.filter_map(|(node, of)| Some((room(declaration, purpose, of).ok()?, *node))).collect();
+        others.filter_map(|(node, report)| Some((room(declaration, purpose, report).ok()?, *node))).collect();
     rooms.sort_by_key(|(room, node)| (Reverse(*room), *node));
     for (room, node) in rooms {
         let may_evict = plan.replicas.is_empty() || (spec.pinned && purpose == Purpose::Serve);
@@ -83,7 +84,9 @@ pub(crate) fn plan(declaration: &Declaration, purpose: Purpose, reports: &[(Node
 
 /// Says why a model gets no replica.
 pub(crate) fn explain(declaration: &Declaration, purpose: Purpose, reports: &[(NodeId, Report)]) -> String {
-    let reason = |(_, of): &(NodeId, Report)| Some(format!("{}: {}", of.node, room(declaration, purpose, of).err()?));
+    let reason = |(_, report): &(NodeId, Report)| {
+        Some(format!("{}: {}", report.node, room(declaration, purpose, report).err()?))
+    };
     // The nodes that the model selects have the reasons that matter.
     let mut reports: Vec<_> = reports.iter().collect();
     reports.sort_by_key(|(_, report)| mismatch(&declaration.spec, report).is_some());
@@ -210,23 +213,31 @@ fn room(declaration: &Declaration, purpose: Purpose, report: &Report) -> Result<
     }
 
     // A trial gives each node one attempt, so that it ends.
-    let excludes = |of: &&FailureReport| of.build == *build && (of.is_paused || purpose == Purpose::Try);
+    let excludes = |failure: &&FailureReport| failure.build == *build && (failure.is_paused || purpose == Purpose::Try);
     if let Some(failure) = report.failures.iter().find(excludes) {
         return Err(Obstacle::HasFailed { last_error: failure.error.clone() });
     }
 
-    let is_replaced = |of: &ReplicaReport| purpose == Purpose::Serve && of.model == spec.name && !of.is_trial;
-    let mut staying: Vec<_> = report.replicas.iter().filter(|of| of.state != Draining && !is_replaced(of)).collect();
+    let is_replaced =
+        |replica: &ReplicaReport| purpose == Purpose::Serve && replica.model == spec.name && !replica.is_trial;
+    let mut staying: Vec<_> =
+        report.replicas.iter().filter(|replica| replica.state != Draining && !is_replaced(replica)).collect();
     let free_bytes =
-        i128::from(report.budget_bytes) - staying.iter().map(|of| i128::from(of.memory_bytes)).sum::<i128>();
+        i128::from(report.budget_bytes) - staying.iter().map(|replica| i128::from(replica.memory_bytes)).sum::<i128>();
 
-    let is_former = |of: &ReplicaReport| of.model == spec.name && !of.is_trial && (of.is_called || of.is_pinned);
+    let is_former = |replica: &ReplicaReport| {
+        replica.model == spec.name && !replica.is_trial && (replica.is_called || replica.is_pinned)
+    };
     let has_former = staying.iter().any(|replica| is_former(replica));
     staying.retain(|replica| !replica.is_pinned && !is_former(replica));
     staying.sort_by_key(|replica| replica.idle_ms);
 
-    let draining: i128 =
-        report.replicas.iter().filter(|of| of.state == Draining).map(|of| i128::from(of.memory_bytes)).sum();
+    let draining: i128 = report
+        .replicas
+        .iter()
+        .filter(|replica| replica.state == Draining)
+        .map(|replica| i128::from(replica.memory_bytes))
+        .sum();
     let mut room = Room { idle_ms: u64::MAX, free_bytes: free_bytes - draining };
     let mut bytes = free_bytes;
     while bytes < i128::from(spec.memory.bytes) {

@@ -115,6 +115,7 @@ impl Slot {
         }
     }
 
+    /// Returns whether it has a request, or has had one within [`CALLED_FOR`].
     fn is_called(&self) -> bool {
         self.usage.requests > 0 || self.called.is_some_and(|at| now().since(at) < CALLED_FOR)
     }
@@ -242,7 +243,7 @@ impl Replicas {
         let Table { slots, failures, metrics, .. } = &mut *lock(&self.table);
         let now = now();
         for slot in slots.range_mut(..=last_id).map(|(_, slot)| slot) {
-            match declared.iter().find(|of| of.build == slot.declaration.build) {
+            match declared.iter().find(|declaration| declaration.build == slot.declaration.build) {
                 Some(declaration) => {
                     slot.is_trial = false;
                     slot.usage.is_pinned = declaration.spec.pinned;
@@ -258,7 +259,12 @@ impl Replicas {
         }
 
         failures.retain(|_, failure| now.since(failure.paused_until) < FAILURE_KEPT_FOR);
-        let names = || declared.iter().chain(slots.values().map(|slot| &slot.declaration)).map(|of| &of.spec.name);
+        let names = || {
+            declared
+                .iter()
+                .chain(slots.values().map(|slot| &slot.declaration))
+                .map(|declaration| &declaration.spec.name)
+        };
         metrics.retain(|model, _| names().any(|name| name == model));
         self.changed.notify_waiters();
     }
@@ -290,11 +296,17 @@ impl Replicas {
             load_ms: usage.load_time.as_millis() as u64,
         };
 
-        let failure = |(build, of): (&String, &Failure)| {
-            let model = of.model.clone();
+        let failure = |(build, failure): (&String, &Failure)| {
+            let model = failure.model.clone();
             let build = build.clone();
-            let error = of.error.clone();
-            FailureReport { model, build, error, is_paused: now < of.paused_until, is_unresolved: of.count > 0 }
+            let error = failure.error.clone();
+            FailureReport {
+                model,
+                build,
+                error,
+                is_paused: now < failure.paused_until,
+                is_unresolved: failure.count > 0,
+            }
         };
 
         Report {
@@ -305,8 +317,8 @@ impl Replicas {
             reserved_bytes: table
                 .slots
                 .values()
-                .filter(|of| of.usage.is_reserved)
-                .map(|of| of.usage.memory_bytes)
+                .filter(|slot| slot.usage.is_reserved)
+                .map(|slot| slot.usage.memory_bytes)
                 .sum(),
             replicas: table.slots.values().map(replica).collect(),
             failures: table.failures.iter().map(failure).collect(),
@@ -352,12 +364,15 @@ impl Owner {
         let Table { slots, metrics, .. } = &mut *lock(&self.replicas.table);
         let waiter = slots[&self.id].usage;
         let is_trial = slots[&self.id].is_trial;
-        let is_former = |of: &Slot| {
-            is_trial && !of.is_trial && of.declaration.spec.name == self.declaration.spec.name && of.is_called()
+        // A trial must not evict the version that it would replace while that has requests.
+        let is_busy_predecessor = |slot: &Slot| {
+            is_trial && !slot.is_trial && slot.declaration.spec.name == self.declaration.spec.name && slot.is_called()
         };
-        let all: Vec<_> =
-            slots.values().map(|of| Usage { is_pinned: of.usage.is_pinned || is_former(of), ..of.usage }).collect();
-        let decision = budget::decide(&waiter, &all, budget_bytes, now());
+        let usages: Vec<_> = slots
+            .values()
+            .map(|slot| Usage { is_pinned: slot.usage.is_pinned || is_busy_predecessor(slot), ..slot.usage })
+            .collect();
+        let decision = budget::decide(&waiter, &usages, budget_bytes, now());
 
         for (id, slot) in slots {
             match &decision {
@@ -380,6 +395,7 @@ impl Owner {
                 _ => {}
             }
 
+            // An urgent replica doesn't wait for the slow requests of those that drain: this interrupts them.
             if waiter.is_urgent() && decision != Decision::Load && slot.usage.state == Draining {
                 slot.drain();
             }
@@ -390,7 +406,10 @@ impl Owner {
     pub(crate) fn set_ready(&self, replica: Arc<dyn Submit>, load_time: Duration) {
         self.metrics.load_seconds.record(load_time.as_secs_f64());
         // A crash stays known, since its replica is usually back before anybody looks.
-        lock(&self.replicas.table).failures.entry(self.declaration.build.clone()).and_modify(|of| of.count = 0);
+        lock(&self.replicas.table)
+            .failures
+            .entry(self.declaration.build.clone())
+            .and_modify(|failure| failure.count = 0);
         self.with(|slot| {
             slot.usage.load_time = load_time;
             slot.usage.used = now();

@@ -92,9 +92,9 @@ impl Server {
             }
             Control::Unload { model, build } => {
                 tracing::debug!(%model, ?build, "replicas drain, as the coordinator or an operation has asked");
-                local()?
-                    .replicas
-                    .drain(|of| of.spec.name == model && build.as_ref().is_none_or(|build| *build == of.build));
+                local()?.replicas.drain(|declaration| {
+                    declaration.spec.name == model && build.as_ref().is_none_or(|build| *build == declaration.build)
+                });
             }
             Control::Forget(model) => local()?.replicas.forget_failures(&model),
         }

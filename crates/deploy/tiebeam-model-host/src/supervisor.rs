@@ -114,7 +114,7 @@ impl Local {
                 has_files = true;
                 continue;
             }
-            let commits = declared.iter().filter_map(|of| Some(of.snapshot.as_ref()?.commit.clone()));
+            let commits = declared.iter().filter_map(|declaration| Some(declaration.snapshot.as_ref()?.commit.clone()));
             has_files = files.retain(|| commits.chain(self.replicas.commits()).collect()).await;
         }
     }

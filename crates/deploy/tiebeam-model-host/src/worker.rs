@@ -73,7 +73,10 @@ impl Workers {
 
         let declarations = if pending.is_empty() { Vec::new() } else { crate::stored::list(&self.store).await? };
         for (model, jobs) in pending {
-            let concurrency = declarations.iter().find(|of| of.spec.name == model).map_or(CONCURRENCY_MAX, concurrency);
+            let concurrency = declarations
+                .iter()
+                .find(|declaration| declaration.spec.name == model)
+                .map_or(CONCURRENCY_MAX, concurrency);
             if jobs.is_none() {
                 // Its queue may be missing.
                 if let Err(error) = self.models.jobs().create_queue(&model).await {

@@ -98,9 +98,10 @@ impl Jobs {
             async move {
                 match queue.status().await {
                     Err(QueueError::Topic(TopicError::NotFound(_))) => None,
-                    status => {
-                        Some((model, status.ok().map(|of| of.counts.ready + of.counts.leased + of.counts.delayed)))
-                    }
+                    status => Some((
+                        model,
+                        status.ok().map(|queue| queue.counts.ready + queue.counts.leased + queue.counts.delayed),
+                    )),
                 }
             }
         };

@@ -182,9 +182,10 @@ impl Entry {
         let state = &mut *lock(&self.state);
         let replicas = location.replicas.as_ref().ok()?;
         let has_ready = replicas.iter().any(|replica| replica.is_ready);
-        let candidates = replicas.iter().filter(|of| of.is_ready == has_ready && !tried.contains(&of.node));
+        let candidates =
+            replicas.iter().filter(|replica| replica.is_ready == has_ready && !tried.contains(&replica.node));
         let requests = |node| state.loads.get(node).map_or(0, |load| load.own + load.others);
-        let node = candidates.min_by_key(|of| (requests(&of.node), tiebeam_world::random()))?.node;
+        let node = candidates.min_by_key(|replica| (requests(&replica.node), tiebeam_world::random()))?.node;
         state.loads.entry(node).or_default().own += 1;
         Some(InFlight { entry: Arc::clone(self), node })
     }

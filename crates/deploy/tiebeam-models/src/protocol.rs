@@ -161,7 +161,12 @@ fn decode_reply<A: DeserializeOwned>(reply: &Bytes) -> serde_json::Result<Reply<
 /// Returns the cores that are up. The first one is the coordinator, and the next takes over if it doesn't answer.
 #[must_use]
 pub fn coordinators(cluster: &Cluster) -> Vec<NodeId> {
-    cluster.members().into_iter().filter(|of| of.live && of.role == Role::Core).map(|of| of.node).collect()
+    cluster
+        .members()
+        .into_iter()
+        .filter(|member| member.live && member.role == Role::Core)
+        .map(|member| member.node)
+        .collect()
 }
 
 /// Sends a request to the coordinator.

@@ -105,7 +105,7 @@ async fn advance(run: &mut Run<'_>) -> Result<Duration> {
     for node in run.state.nodes.clone() {
         let pool = node.pool.as_deref().filter(|pool| run.pools.contains_key(*pool));
         // An outdated pod must not start on an empty volume: it may take itself for the cluster's only core.
-        let is_outdated = nodes.iter().any(|of| of.node.id == node.id && of.is_outdated);
+        let is_outdated = nodes.iter().any(|other| other.node.id == node.id && other.is_outdated);
         run.note(pool, run.apply_claim(answering.filter(|_| !is_outdated), &node).await);
         let outcome = run.advance_node(answering, &node).await;
         run.note(pool, outcome);

@@ -39,7 +39,10 @@ impl Connections {
         let connection = all.entry((namespace.to_owned(), name.to_owned())).or_default();
         match &connection.client {
             Some((old, client)) if *old == inputs => Ok(client.clone()),
-            _ => Ok(connection.client.insert((inputs, connect()?)).1.clone()),
+            _ => {
+                let (_, client) = connection.client.insert((inputs, connect()?));
+                Ok(client.clone())
+            }
         }
     }
 

@@ -246,5 +246,6 @@ pub(crate) fn labels(cluster: &str) -> Value {
 pub(crate) fn owned_by<K: Object>(owner: &K) -> Value {
     let api_version = K::api_version(&());
     let kind = K::kind(&());
-    json!([{ "apiVersion": api_version, "kind": kind, "name": owner.name_any(), "uid": owner.uid(), "controller": true }])
+    let name = owner.name_any();
+    json!([{ "apiVersion": api_version, "kind": kind, "name": name, "uid": owner.uid(), "controller": true }])
 }

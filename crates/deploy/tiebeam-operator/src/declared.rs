@@ -47,7 +47,8 @@ trait Declared: Object + Send + Sync + 'static {
     fn remove(&self, target: &Target<'_>) -> impl Future<Output = Result<()>> + Send;
 
     fn object_name(&self) -> String {
-        self.target().1.map_or_else(|| self.name_any(), str::to_owned)
+        let (_, name) = self.target();
+        name.map_or_else(|| self.name_any(), str::to_owned)
     }
 }
 
@@ -80,7 +81,7 @@ async fn run_kind<K: Declared>(context: &Arc<Context>) {
 
 async fn reconcile<K: Declared>(resource: &K, all: &Store<K>, context: &Context) -> Result<Duration> {
     let namespace = resource.namespace().unwrap_or_default();
-    let cluster = resource.target().0;
+    let (cluster, _) = resource.target();
     let is_deleted = resource.meta().deletion_timestamp.is_some();
     let rival = rival(resource, all);
     let found = context.api::<TiebeamCluster>(&namespace).get_opt(cluster).await?;
@@ -126,8 +127,10 @@ async fn reconcile<K: Declared>(resource: &K, all: &Store<K>, context: &Context)
 /// one is deleted. Two would undo each other's changes for ever.
 fn rival<K: Declared>(resource: &K, all: &Store<K>) -> Option<String> {
     let age = |resource: &K| (resource.creation_timestamp(), resource.name_any());
+    let (cluster, _) = resource.target();
     let is_rival = |other: &K| {
-        other.target().0 == resource.target().0
+        let (other_cluster, _) = other.target();
+        other_cluster == cluster
             && other.meta().namespace == resource.meta().namespace
             && other.object_name() == resource.object_name()
             && other.meta().deletion_timestamp.is_none()

@@ -23,7 +23,8 @@ pub(crate) enum Error {
 impl Error {
     /// Returns whether Kubernetes doesn't allow a change.
     pub(crate) fn is_refusal(&self) -> bool {
-        matches!(self, Self::Kubernetes(error) if matches!(&**error, kube::Error::Api(status) if matches!(status.code, 403 | 422)))
+        let Self::Kubernetes(error) = self else { return false };
+        matches!(&**error, kube::Error::Api(status) if matches!(status.code, 403 | 422))
     }
 
     /// Returns the error as the cause of a condition.

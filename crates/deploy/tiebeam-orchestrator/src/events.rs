@@ -25,8 +25,10 @@ pub(crate) fn record_failed_update(context: &Context, name: &str, FailedUpdate {
 /// Records a stored decision of the planner about an instance.
 pub(crate) fn record_placement(context: &Context, change: &Change) {
     let (kind, Assignment { deployment, instance, version, .. }, cause) = match change {
-        Change::Assign(of) if !of.is_waiting => ("deployment.assigned", of, Some(of.cause.to_string())),
-        Change::Unassign(of) => ("deployment.unassigned", of, None),
+        Change::Assign(assignment) if !assignment.is_waiting => {
+            ("deployment.assigned", assignment, Some(assignment.cause.to_string()))
+        }
+        Change::Unassign(assignment) => ("deployment.unassigned", assignment, None),
         _ => return,
     };
     let instance = format!("{deployment}/{instance}");

@@ -260,7 +260,7 @@ impl<'a> Leader<'a> {
     fn summary(&self) -> Summary {
         let with_unplaced = |view: DeploymentView| {
             let details = (view.state == DeploymentState::Degraded).then(|| self.planner.details(&view.name)).flatten();
-            let unplaced = details.iter().flat_map(|details| &details.unplaced).map(|of| of.instances).sum();
+            let unplaced = details.iter().flat_map(|details| &details.unplaced).map(|group| group.instances).sum();
             (view, unplaced)
         };
         let views = if self.planner.is_warming_up(now()) { Vec::new() } else { self.planner.views() };

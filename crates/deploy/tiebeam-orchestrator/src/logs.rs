@@ -24,34 +24,38 @@ const NODES_MAX: usize = 32;
 /// How long a node may take to answer.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 
+/// Asks the nodes that have run the deployment, and others up to [`NODES_MAX`], and merges their lines into one page.
+/// The page names the nodes that don't answer.
 pub(crate) async fn logs(client: Client, _: Call, request: GetDeploymentLogs) -> Result<LogPage, Problem> {
     let GetDeploymentLogs { name, instance, after, limit, .. } = request;
     let limit = limit.unwrap_or(LINES_DEFAULT);
     if !(1..=LOG_LINES_MAX).contains(&limit) {
         return Err(Problem::invalid(format!("limit is {limit}, expected 1 to {LOG_LINES_MAX}")));
     }
-    let mut page = Merger::new(after.as_deref(), limit)?;
+    let mut merger = Merger::new(after.as_deref(), limit)?;
     let (deployment, Revision(created)) = client.records()?.get_with_creation(&name).await?;
     let failures = deployment.failures;
-    let has_run =
-        |host: &HostView| host.instances.contains_key(&name) || failures.iter().any(|of| of.node.0 == host.node);
+    let has_run = |host: &HostView| {
+        host.instances.contains_key(&name) || failures.iter().any(|failure| failure.node.0 == host.node)
+    };
     let (mut hosts, others): (Vec<_>, Vec<_>) = client.hosts().await?.into_iter().partition(has_run);
     hosts.extend(others.into_iter().filter(|host| host.up).take(NODES_MAX.saturating_sub(hosts.len())));
 
-    let request = |host: HostView| {
-        let request = LogRequest { deployment: name.clone(), created, instance, after: page.after(host.node), limit };
+    let ask_host = |host: HostView| {
+        let request = LogRequest { deployment: name.clone(), created, instance, after: merger.after(host.node), limit };
         ask(&client.context.cluster, host, request)
     };
-    let requests: Vec<_> = hosts.into_iter().map(request).collect();
+    let requests: Vec<_> = hosts.into_iter().map(ask_host).collect();
     let mut answers = stream::iter(requests).buffered(NODES_MAX);
     let mut unreachable = Vec::new();
     while let Some((host, answer)) = answers.next().await {
         match answer {
-            Ok(lines) => page.add(&host, lines),
+            Ok(lines) => merger.add(&host, lines),
             Err(reason) => unreachable.push(format!("the output on {} can't be read: {reason}", host.name)),
         }
     }
-    let mut page = page.finish();
+
+    let mut page = merger.finish();
     page.unreachable = unreachable;
     Ok(page)
 }

@@ -163,13 +163,13 @@ fn table(deployments: &[DeploymentView]) -> Markup {
     html! {
         div.scroll { table {
             thead { tr { th { "Name" } th { "State" } th.n { "Healthy" } th.n { "Version" } th { "Runs" } th { "Count" } } }
-            tbody { @for of in deployments { tr data-key=(of.name) {
-                td { a href=(link("deployment", &[("name", &of.name)])) { (of.name) } }
-                td { (state(tone(of.state), &of.state.to_string())) @if !of.waiting_for.is_empty() { div.soft { (of.waiting_for) } } }
-                td.n { (of.healthy) " of " (of.desired) }
-                td.n { (of.version) }
-                td.mono { (of.runs) }
-                td { (of.scaling) }
+            tbody { @for deployment in deployments { tr data-key=(deployment.name) {
+                td { a href=(link("deployment", &[("name", &deployment.name)])) { (deployment.name) } }
+                td { (state(tone(deployment.state), &deployment.state.to_string())) @if !deployment.waiting_for.is_empty() { div.soft { (deployment.waiting_for) } } }
+                td.n { (deployment.healthy) " of " (deployment.desired) }
+                td.n { (deployment.version) }
+                td.mono { (deployment.runs) }
+                td { (deployment.scaling) }
             } } }
         } }
     }
@@ -195,8 +195,8 @@ fn summary(details: &DeploymentDetails) -> Markup {
         @if let Some(failed) = &details.deployment.rolled_back {
             p { (state(Tone::Warning, &format!("Version {} has failed", failed.version))) " " (failed.reason) }
         }
-        @for of in &details.unplaced {
-            p { (state(Tone::Bad, &format!("{} not placed", of.instances))) " " (of.reason) }
+        @for unplaced in &details.unplaced {
+            p { (state(Tone::Bad, &format!("{} not placed", unplaced.instances))) " " (unplaced.reason) }
         }
     }
 }
@@ -213,18 +213,18 @@ fn instances(address: &Address, details: &DeploymentDetails) -> Markup {
         @if details.instances.is_empty() { p.soft { "No node has an instance." } } @else {
             div.scroll { table {
                 thead { tr { th.n { "Instance" } th { "State" } th { "Node" } th.n { "Version" } th.n { "Restarts" } th {} } }
-                tbody { @for of in &details.instances { tr {
-                    td.n { (of.instance) }
+                tbody { @for instance in &details.instances { tr {
+                    td.n { (instance.instance) }
                     td {
-                        (state(tone(&of.state), &of.state))
-                        @if !of.reason.is_empty() { div.soft { (of.reason) } }
-                        @if let Some(reason) = &of.unlimited_memory { div.soft { "No memory limit: " (reason) } }
-                        @for name in &of.outdated_secrets { div.soft { "It has the former value of " (name) } }
+                        (state(tone(&instance.state), &instance.state))
+                        @if !instance.reason.is_empty() { div.soft { (instance.reason) } }
+                        @if let Some(reason) = &instance.unlimited_memory { div.soft { "No memory limit: " (reason) } }
+                        @for name in &instance.outdated_secrets { div.soft { "It has the former value of " (name) } }
                     }
-                    td.w { (of.node) @if let Some(address) = &of.address { div.soft { (address) } } }
-                    td.n { (of.version) }
-                    td.n { (of.restarts) }
-                    td.n { a href={ (address.with(&[("instance", &of.instance.to_string())])) "#logs" } { "Logs" } }
+                    td.w { (instance.node) @if let Some(address) = &instance.address { div.soft { (address) } } }
+                    td.n { (instance.version) }
+                    td.n { (instance.restarts) }
+                    td.n { a href={ (address.with(&[("instance", &instance.instance.to_string())])) "#logs" } { "Logs" } }
                 } } }
             } }
         }
@@ -236,11 +236,11 @@ fn versions(details: &DeploymentDetails) -> Markup {
         h2 { "Versions" }
         div.scroll { table {
             thead { tr { th.n { "Version" } th { "Runs" } th { "Applied" } th { "By" } } }
-            tbody { @for of in &details.versions { tr data-key=(of.version) {
-                td.n { (of.version) }
-                td.mono { (of.runs) @if let Some(digest) = &of.image_digest { div.soft { (digest) } } }
-                td { (time(of.at_ms)) }
-                td { (of.by) }
+            tbody { @for version in &details.versions { tr data-key=(version.version) {
+                td.n { (version.version) }
+                td.mono { (version.runs) @if let Some(digest) = &version.image_digest { div.soft { (digest) } } }
+                td { (time(version.at_ms)) }
+                td { (version.by) }
             } } }
         } }
     }

@@ -144,6 +144,7 @@ enum Step {
 }
 
 impl Stage {
+    /// Returns the next event with its cursor, and the state for the one after it. Live events follow the stored ones.
     async fn next(mut self) -> Result<Option<(EventView, Self)>, QueryError> {
         loop {
             let (mut event, positions) = match self {

@@ -251,12 +251,13 @@ impl ConsumerGroup {
     }
 
     pub(crate) fn next_deadline(&self) -> Option<Instant> {
-        self.members.values().map(|member| member.deadline().0).min()
+        self.members.values().map(Member::deadline).map(|(deadline, _)| deadline).min()
     }
 
     pub(crate) fn tick(&mut self, now: Instant) {
-        let late = self.members.iter().filter(|(_, member)| member.deadline().0 <= now);
-        for (id, reason) in late.map(|(id, member)| (id.clone(), member.deadline().1)).collect::<Vec<_>>() {
+        let deadlines = self.members.iter().map(|(id, member)| (id, member.deadline()));
+        let late = deadlines.filter(|(_, (deadline, _))| *deadline <= now);
+        for (id, reason) in late.map(|(id, (_, reason))| (id.clone(), reason)).collect::<Vec<_>>() {
             tracing::info!(member = id, "member removed from its group: {reason}");
             self.remove(&id);
         }

@@ -100,7 +100,7 @@ impl Request {
         let asked: ProduceRequest = is_candidate.then(|| self.decode().ok())??;
         let topics = asked.topic_data.iter();
         let partitions =
-            topics.flat_map(|topic| topic.partition_data.iter().map(|of| (topic.name.to_string(), of.index)));
+            topics.flat_map(|topic| topic.partition_data.iter().map(|data| (topic.name.to_string(), data.index)));
         asked.transactional_id.is_none().then(|| partitions.collect())
     }
 

@@ -167,7 +167,8 @@ impl Broker {
         wanted: &PartitionFetch,
         wait: Duration,
     ) -> Result<Fetched, ResponseError> {
-        let is_local = self.topics.replicas(partition).1 == Some(self.brokers.me());
+        let (_, leader) = self.topics.replicas(partition);
+        let is_local = leader == Some(self.brokers.me());
         let permit = self.remote_waits.try_acquire();
         if is_local || permit.is_ok() {
             let _permit = permit.ok().filter(|_| !is_local);

@@ -23,7 +23,8 @@ pub(crate) struct Counters {
 impl Counters {
     pub(crate) fn count_request(&self, key: ApiKey) {
         let mut requests = lock(&self.requests);
-        requests.entry(key as i16).or_insert_with(|| (format!("{key:?}"), 0)).1 += 1;
+        let (_, count) = requests.entry(key as i16).or_insert_with(|| (format!("{key:?}"), 0));
+        *count += 1;
     }
 
     pub(crate) fn count_refused_connection(&self) {

@@ -103,7 +103,7 @@ impl Registry {
     /// Returns the versions of a subject, at least one.
     pub(crate) async fn versions(&self, subject: &str, with_deleted: bool) -> Result<Vec<Version>, Error> {
         let (mut versions, _) = self.read(subject).await?;
-        versions.retain(|of| with_deleted || !of.deleted);
+        versions.retain(|version| with_deleted || !version.deleted);
         if versions.is_empty() { Err(Error::NoSubject(subject.to_owned())) } else { Ok(versions) }
     }
 
@@ -114,7 +114,7 @@ impl Registry {
             _ => Some(number.parse().ok().filter(|number| *number > 0).ok_or(Error::InvalidVersion)?),
         };
         let versions = self.versions(subject, with_deleted).await?;
-        let found = versions.into_iter().rfind(|of| number.is_none_or(|number: u32| of.version == number));
+        let found = versions.into_iter().rfind(|version| number.is_none_or(|number: u32| version.version == number));
         found.ok_or_else(|| Error::NoVersion(subject.to_owned()))
     }
 
@@ -224,7 +224,7 @@ impl Registry {
             None => self.compatibility("").await?.unwrap_or_default(),
         };
         for Version { version, id, .. } in
-            versions.iter().rev().filter(|of| !of.deleted).take(level.versions_compared())
+            versions.iter().rev().filter(|version| !version.deleted).take(level.versions_compared())
         {
             let new = Arc::clone(&draft.parsed);
             let earlier = self.cache.get(*id).await?;

@@ -74,11 +74,11 @@ async fn describe(registry: &Registry, id: u32, parameters: &Parameters) -> Resu
     Ok(described)
 }
 
-async fn describe_version(registry: &Registry, subject: String, of: Version, parameters: &Parameters) -> Answer {
-    let mut described = describe(registry, of.id, parameters).await?;
+async fn describe_version(registry: &Registry, subject: String, version: Version, parameters: &Parameters) -> Answer {
+    let mut described = describe(registry, version.id, parameters).await?;
     described["subject"] = subject.into();
-    described["id"] = of.id.into();
-    described["version"] = of.version.into();
+    described["id"] = version.id.into();
+    described["version"] = version.version.into();
     Ok(Json(described))
 }
 
@@ -150,7 +150,7 @@ async fn subjects(scope: Scope, Query(query): Query<Parameters>) -> Answer {
 
 async fn versions(scope: Scope, Path(subject): Path<String>, Query(query): Query<Parameters>) -> Answer {
     let versions = scope.reading(&subject)?.versions(&subject, query.lists(true)).await?;
-    Ok(query.page(versions.into_iter().filter(|of| query.lists(of.deleted)).map(|of| of.version)))
+    Ok(query.page(versions.into_iter().filter(|version| query.lists(version.deleted)).map(|version| version.version)))
 }
 
 async fn version(

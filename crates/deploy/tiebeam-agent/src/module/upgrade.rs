@@ -109,7 +109,8 @@ impl Upgrader {
     }
 
     async fn sample(&mut self) {
-        self.samples.push_back((now(), self.good.crashes().0));
+        let (crashes, _) = self.good.crashes();
+        self.samples.push_back((now(), crashes));
         while self.samples.len() > 2 && self.samples.front().is_some_and(|(at, _)| now().since(*at) > USUAL_PERIOD) {
             self.samples.pop_front();
         }
@@ -124,7 +125,8 @@ impl Upgrader {
     /// Returns how often the running version has crashed in each second lately.
     fn usual_rate(&self) -> f64 {
         let Some((since, before)) = self.samples.front() else { return 0.0 };
-        (self.good.crashes().0 - before) as f64 / now().since(*since).max(SAMPLE_INTERVAL).as_secs_f64()
+        let (crashes, _) = self.good.crashes();
+        (crashes - before) as f64 / now().since(*since).max(SAMPLE_INTERVAL).as_secs_f64()
     }
 
     async fn try_version(&mut self, version: &Arc<Assigned>) -> Result<Arc<Release>, UpgradeFailed> {
@@ -186,7 +188,8 @@ impl Upgrader {
 
     fn accept(&mut self, version: &Arc<Assigned>, release: Arc<Release>) {
         if !Arc::ptr_eq(&self.good, &release) {
-            self.samples = [(now(), release.crashes().0)].into();
+            let (crashes, _) = release.crashes();
+            self.samples = [(now(), crashes)].into();
             self.good = release;
         }
         self.instance.versions.send_modify(|versions| {

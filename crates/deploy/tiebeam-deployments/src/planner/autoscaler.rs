@@ -84,7 +84,7 @@ impl Autoscaler {
             self.too_low_since = None;
         }
         // A new orchestrator doesn't know the window before, and so begins with a full one.
-        if before < Some(count) {
+        if before.is_none_or(|before| before < count) {
             self.remember(count, now);
         }
 

@@ -119,7 +119,10 @@ impl Hosts {
         let unused = self.hosts.iter().position(|host| host.presence == Presence::Gone && host.booked.assignments == 0);
         let index = unused.unwrap_or(self.hosts.len());
         match self.hosts.get_mut(index) {
-            Some(gone) => drop(self.indexes.remove(&std::mem::replace(gone, host).id)),
+            Some(place) => {
+                let gone = std::mem::replace(place, host);
+                self.indexes.remove(&gone.id);
+            }
             None => self.hosts.push(host),
         }
         self.indexes.insert(id, index);

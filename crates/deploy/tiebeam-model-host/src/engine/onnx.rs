@@ -196,7 +196,11 @@ impl Engine for Onnx {
             let reader = Arc::clone(&texts);
             let is_small = request.body.len() <= INLINE_BYTES_MAX;
             let turn = if is_small { None } else { Some(Arc::clone(&texts.reading).lock_owned().await) };
-            let read = move || (reader.read(&request), turn).0;
+            let read = move || {
+                // The turn lasts until the reading ends, even if the caller has left.
+                let _turn = turn;
+                reader.read(&request)
+            };
             let (tokens, format) = if is_small { read()? } else { blocking(read).await.map_err(failed)?? };
 
             let count = tokens.len();

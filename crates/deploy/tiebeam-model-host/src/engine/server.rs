@@ -156,7 +156,8 @@ impl Server {
 
     async fn is_healthy(&self) -> bool {
         let Ok(url) = format!("{}{}", self.url, self.spec.health).parse() else { return false };
-        matches!(timeout(HEALTH_INTERVAL, self.client.get(url)).await, Ok(Ok(response)) if response.status().is_success())
+        let answer = timeout(HEALTH_INTERVAL, self.client.get(url)).await;
+        matches!(answer, Ok(Ok(response)) if response.status().is_success())
     }
 }
 

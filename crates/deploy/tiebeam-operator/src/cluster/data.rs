@@ -93,7 +93,7 @@ impl Run<'_> {
 fn restore_request(backup: &str, drill: Option<bool>, version: Option<u32>) -> Option<RestoreBackup> {
     let request = RestoreBackup::new(backup);
     match drill {
-        Some(true) if version < Some(4) => None,
+        Some(true) if version.is_none_or(|version| version < 4) => None,
         Some(true) => Some(request.drill(drill)),
         Some(false) | None => Some(request),
     }

@@ -47,7 +47,8 @@ impl Run<'_> {
             "ports": [{ "name": "quic", "port": QUIC_PORT, "protocol": "UDP" }],
         });
         let kind = self.cluster.spec.listeners.http.service_type;
-        let http = json!({ "type": kind, "selector": cores, "ports": [{ "name": "http", "port": HTTP_PORT, "targetPort": "http" }] });
+        let http_port = json!({ "name": "http", "port": HTTP_PORT, "targetPort": "http" });
+        let http = json!({ "type": kind, "selector": cores, "ports": [http_port] });
         let kafka =
             json!({ "selector": cores, "ports": [{ "name": "kafka", "port": KAFKA_PORT, "targetPort": "kafka" }] });
 
@@ -86,7 +87,11 @@ impl Run<'_> {
         for name in self.pools.keys() {
             let members = self.state.group(Some(name)).filter(|edge| edge.phase == Phase::Member).count();
             let selector = json!({ "matchLabels": group_labels(&self.name, Some(name)) });
-            let spec = json!({ "selector": selector, "minAvailable": members * 3 / 4, "unhealthyPodEvictionPolicy": "AlwaysAllow" });
+            let spec = json!({
+                "selector": selector,
+                "minAvailable": members * 3 / 4,
+                "unhealthyPodEvictionPolicy": "AlwaysAllow",
+            });
             budgets.push((format!("{}-pool-{name}", self.name), spec));
         }
 

@@ -157,13 +157,17 @@ impl Pods {
 
     fn volumes(&self, node: &Node) -> Vec<Value> {
         let own = node.object_name(&self.name);
-        let secret = |name: &str, secret: &str| json!({ "name": name, "secret": { "secretName": secret, "defaultMode": 0o440 } });
+        let secret = |name: &str, secret: &str| {
+            let source = json!({ "secretName": secret, "defaultMode": 0o440 });
+            json!({ "name": name, "secret": source })
+        };
         let data = if node.location.has_volume {
             json!({ "name": "data", "persistentVolumeClaim": { "claimName": own } })
         } else {
             json!({ "name": "data", "emptyDir": {} })
         };
-        let file = json!({ "path": "node.toml", "fieldRef": { "fieldPath": format!("metadata.annotations['{CONFIGURATION}']") } });
+        let annotation = format!("metadata.annotations['{CONFIGURATION}']");
+        let file = json!({ "path": "node.toml", "fieldRef": { "fieldPath": annotation } });
         let mut volumes =
             vec![data, json!({ "name": "config", "downwardAPI": { "items": [file] } }), secret("tls", &own)];
         volumes.extend(self.listener_secrets(node).map(|(name, given)| secret(name, given)));

@@ -98,7 +98,7 @@ impl<'a> Run<'a> {
 
     /// Returns the first thing that a pool or the cluster waits for.
     pub(super) fn pending(&self, pool: Option<&str>) -> Option<&Pending> {
-        self.pending.iter().find(|(of, _)| of.as_deref() == pool).map(|(_, pending)| pending)
+        self.pending.iter().find(|(name, _)| name.as_deref() == pool).map(|(_, pending)| pending)
     }
 
     /// Returns whether something is under way that needs no person.
@@ -130,7 +130,7 @@ fn stored_state(observed: &Observed, cluster: &str, uid: &str) -> Result<State> 
 
     let text = map.data.as_ref().and_then(|data| data.get(STATE_KEY)).ok_or_else(|| unusable("is empty"))?;
     let value: Value = serde_json::from_str(text).map_err(|error| unusable(&format!("is damaged: {error}")))?;
-    if value["format"].as_u64() > Some(FORMAT.into()) {
+    if value["format"].as_u64().is_some_and(|format| format > u64::from(FORMAT)) {
         return Err(unusable("was written by a newer operator"));
     }
 

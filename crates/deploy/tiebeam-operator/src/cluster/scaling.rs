@@ -26,7 +26,9 @@ pub(super) fn relocate_founders(state: &mut State, wanted: &[Location], is_unsch
     let mut misplaced = Vec::new();
     for founder in state.nodes.iter_mut().filter(|node| node.id <= state.founders) {
         match free.iter().position(|location| *location == founder.location) {
-            Some(index) => drop(free.remove(index)),
+            Some(index) => {
+                free.remove(index);
+            }
             None => misplaced.extend(is_unscheduled(founder).then_some(founder)),
         }
     }

@@ -103,7 +103,8 @@ impl OpenRun {
 
     /// Returns the offsets of the blocks that may have matching events.
     pub(super) fn select(&self, filter: &Filter) -> Vec<Range<u64>> {
-        let blocks_with = |term| Ok(self.postings.iter().filter(|(of, _)| *of == term).map(|(_, at)| *at).collect());
+        let blocks_with =
+            |term| Ok(self.postings.iter().filter(|(posted, _)| *posted == term).map(|(_, at)| *at).collect());
         select(&self.blocks, filter, blocks_with).unwrap_or_default()
     }
 

@@ -124,10 +124,11 @@ fn fill(part: &str, event: &EventView) -> Option<String> {
 }
 
 fn field(name: &str, event: &EventView) -> Option<String> {
+    let is_plural = || subjects(&event.data).is_some_and(|count| count > 1);
     match (name, &event.data[name]) {
         ("node", _) => Some(event.node.clone()),
-        ("s", _) => Some(if subjects(&event.data) > Some(1) { "s" } else { "" }.to_owned()),
-        ("was", _) => Some(if subjects(&event.data) > Some(1) { "were" } else { "was" }.to_owned()),
+        ("s", _) => Some(if is_plural() { "s" } else { "" }.to_owned()),
+        ("was", _) => Some(if is_plural() { "were" } else { "was" }.to_owned()),
         ("change", _) => resource_change(&event.data),
         (_, Value::Null) => None,
         ("duration_ms", ms) => ms.as_i64().map(duration),

@@ -144,7 +144,9 @@ impl ClassicGroup {
         };
         let before = member.protocols.iter();
         let after = join.protocols.iter();
-        before.map(|(name, of)| (name, topics(of))).eq(after.map(|(name, of)| (name, topics(of))))
+        before
+            .map(|(name, metadata)| (name, topics(metadata)))
+            .eq(after.map(|(name, metadata)| (name, topics(metadata))))
     }
 
     /// Answers a member with its present generation.

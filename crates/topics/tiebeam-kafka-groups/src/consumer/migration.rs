@@ -156,5 +156,8 @@ fn as_heartbeat(member: &MemberView<'_>, kind: &str, protocol: &str, catalog: &i
 fn resolve(named: NamedPartitions<'_>, catalog: &impl Catalog) -> Partitions {
     let topics = named.into_iter().filter_map(|(name, numbers)| Some((catalog.find(name)?, numbers)));
     let partitions = topics.flat_map(|(topic, numbers)| numbers.into_iter().map(move |number| (topic, number)));
-    partitions.filter(|(topic, number)| (0..topic.partitions).contains(number)).map(|(of, n)| (of.id, n)).collect()
+    partitions
+        .filter(|(topic, number)| (0..topic.partitions).contains(number))
+        .map(|(topic, n)| (topic.id, n))
+        .collect()
 }

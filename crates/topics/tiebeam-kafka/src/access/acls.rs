@@ -49,15 +49,15 @@ const MATCH: i8 = 2;
 const USER: &str = "User:";
 
 /// Reads an ACL that a client wants to create.
-pub(crate) fn created_acl(of: &AclCreation) -> Result<Acl, Failure> {
-    let codes = [of.resource_type, of.resource_pattern_type, of.operation, of.permission_type];
-    read_acl(codes, &of.resource_name, &of.principal, &of.host)
+pub(crate) fn created_acl(creation: &AclCreation) -> Result<Acl, Failure> {
+    let codes = [creation.resource_type, creation.resource_pattern_type, creation.operation, creation.permission_type];
+    read_acl(codes, &creation.resource_name, &creation.principal, &creation.host)
 }
 
 /// Reads an ACL that was deleted.
-pub(crate) fn deleted_acl(of: &DeleteAclsMatchingAcl) -> Result<Acl, Failure> {
-    let codes = [of.resource_type, of.pattern_type, of.operation, of.permission_type];
-    read_acl(codes, &of.resource_name, &of.principal, &of.host)
+pub(crate) fn deleted_acl(deleted: &DeleteAclsMatchingAcl) -> Result<Acl, Failure> {
+    let codes = [deleted.resource_type, deleted.pattern_type, deleted.operation, deleted.permission_type];
+    read_acl(codes, &deleted.resource_name, &deleted.principal, &deleted.host)
 }
 
 /// Reads an ACL from the codes of its resource type, pattern type, operation and permission type, and from its texts.
@@ -116,12 +116,17 @@ struct Filter<'a> {
 
 /// Reads the filter in one of the protocol's two structures for it.
 macro_rules! filter_of {
-    ($of:expr) => {
+    ($filter:expr) => {
         Filter {
-            codes: [$of.resource_type_filter, $of.pattern_type_filter, $of.operation, $of.permission_type],
-            name: $of.resource_name_filter.as_deref(),
-            principal: $of.principal_filter.as_deref(),
-            host: $of.host_filter.as_deref(),
+            codes: [
+                $filter.resource_type_filter,
+                $filter.pattern_type_filter,
+                $filter.operation,
+                $filter.permission_type,
+            ],
+            name: $filter.resource_name_filter.as_deref(),
+            principal: $filter.principal_filter.as_deref(),
+            host: $filter.host_filter.as_deref(),
         }
     };
 }

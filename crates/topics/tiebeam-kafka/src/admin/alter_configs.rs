@@ -53,11 +53,13 @@ struct Alteration {
 impl Broker {
     /// Replaces settings: those of Kafka that aren't named get their defaults.
     pub(crate) async fn alter_configs(&self, request: AlterConfigsRequest) -> AlterConfigsResponse {
-        let set = |of: alter_configs_request::AlterableConfig| {
-            AlterableConfig::default().with_config_operation(SET).with_name(of.name).with_value(of.value)
+        let set = |config: alter_configs_request::AlterableConfig| {
+            AlterableConfig::default().with_config_operation(SET).with_name(config.name).with_value(config.value)
         };
         let mut results = Vec::with_capacity(request.resources.len());
-        for (resource, is_distinct) in distinct(request.resources, |of| (of.resource_type, of.resource_name.clone())) {
+        for (resource, is_distinct) in
+            distinct(request.resources, |asked| (asked.resource_type, asked.resource_name.clone()))
+        {
             let kind = resource.resource_type;
             let name = resource.resource_name;
             let configs = resource.configs;
@@ -75,7 +77,9 @@ impl Broker {
         request: IncrementalAlterConfigsRequest,
     ) -> IncrementalAlterConfigsResponse {
         let mut results = Vec::with_capacity(request.resources.len());
-        for (resource, is_distinct) in distinct(request.resources, |of| (of.resource_type, of.resource_name.clone())) {
+        for (resource, is_distinct) in
+            distinct(request.resources, |asked| (asked.resource_type, asked.resource_name.clone()))
+        {
             let kind = resource.resource_type;
             let name = resource.resource_name;
             let configs = resource.configs;

@@ -142,7 +142,11 @@ impl Broker {
             let reason = format!("topic has {} partitions, so it can't have {count}", found.partitions.len());
             return Err((ResponseError::InvalidPartitions, reason));
         }
-        let chosen = assignments.iter().flatten().map(|of| nodes_of(&of.broker_ids)).collect::<Result<Vec<_>, _>>()?;
+        let chosen = assignments
+            .iter()
+            .flatten()
+            .map(|assignment| nodes_of(&assignment.broker_ids))
+            .collect::<Result<Vec<_>, _>>()?;
         let grown = self.replica_admin()?.add_partitions(name, partitions, &chosen, mode).await;
         Ok((grown.map_err(refusal_to_create)?, chosen))
     }

@@ -202,16 +202,16 @@ impl Broker {
 
 /// Returns all settings of a topic as the answer to its creation has them.
 pub(super) fn of_created_topic(config: &TopicConfig, stored: &[Stored]) -> Vec<CreatableTopicConfigs> {
-    let convert = |of: Described| {
-        let setting = CreatableTopicConfigs::default().with_name(of.name).with_value(of.value);
-        setting.with_read_only(of.read_only).with_config_source(of.config_source)
+    let convert = |described: Described| {
+        let setting = CreatableTopicConfigs::default().with_name(described.name).with_value(described.value);
+        setting.with_read_only(described.read_only).with_config_source(described.config_source)
     };
     SETTINGS.iter().map(|setting| convert(of_topic(config, setting, stored))).collect()
 }
 
 fn of_topic(config: &TopicConfig, setting: &Setting, stored: &[Stored]) -> Described {
     let own = config.get(setting.name).map(|value| synonym(setting.name, value, Source::Topic));
-    let inherited = stored.iter().filter(|of| of.setting.of_topics == setting.name).flat_map(set_values);
+    let inherited = stored.iter().filter(|entry| entry.setting.of_topics == setting.name).flat_map(set_values);
     // The default of a topic in memory may be another than that of the setting.
     let default = if own.is_some() { setting.default } else { config.value(setting) };
     let values = own.into_iter().chain(inherited).chain([synonym(setting.name, default, Source::Default)]);

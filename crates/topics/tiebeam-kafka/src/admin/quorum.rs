@@ -51,7 +51,8 @@ impl Broker {
 
 /// Describes `meta`. The end of a replica's log is the last entry that it has applied.
 fn quorum(meta: &ReplicaSet, leader: NodeId) -> PartitionData {
-    let end = |node: NodeId| meta.applied.iter().find(|(of, _)| *of == node).map_or(-1, |(_, end)| *end as i64);
+    let end =
+        |node: NodeId| meta.applied.iter().find(|(replica, _)| *replica == node).map_or(-1, |(_, end)| *end as i64);
     let state = |node: NodeId| {
         ReplicaState::default().with_replica_id(BrokerId(broker_id(node))).with_log_end_offset(end(node))
     };

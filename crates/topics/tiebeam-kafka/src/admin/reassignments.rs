@@ -88,13 +88,14 @@ impl Broker {
         let topics = self.listed_topics().await.map_err(|error| refusal_of(&error))?;
         let assignments = self.replica_admin()?.assignments(&topics).await.map_err(|error| refusal_of(&error))?;
         let is_asked = |topic: &str, index: i32| {
-            asked
-                .is_none_or(|asked| asked.iter().any(|of| **of.name == *topic && of.partition_indexes.contains(&index)))
+            asked.is_none_or(|asked| {
+                asked.iter().any(|wanted| **wanted.name == *topic && wanted.partition_indexes.contains(&index))
+            })
         };
         let mut found = Vec::new();
         for topic in topics {
             let moves = (0..).zip(&topic.partitions).filter_map(|(index, at)| ongoing(index, &assignments[&at.group]));
-            let partitions: Vec<_> = moves.filter(|of| is_asked(&topic.name, of.partition_index)).collect();
+            let partitions: Vec<_> = moves.filter(|moving| is_asked(&topic.name, moving.partition_index)).collect();
             if !partitions.is_empty() {
                 let answer = OngoingTopicReassignment::default().with_name(TopicName(topic.name.into()));
                 found.push(answer.with_partitions(partitions));

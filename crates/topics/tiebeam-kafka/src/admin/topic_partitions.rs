@@ -17,6 +17,7 @@ const PAGE_PARTITIONS_MAX: i32 = 2_000;
 const METADATA_VERSION: i16 = 12;
 
 impl Broker {
+    /// Answers with one page of what Metadata says about the topics; `None` if the topics are unknown now.
     pub(crate) async fn describe_topic_partitions(
         &self,
         request: DescribeTopicPartitionsRequest,
@@ -49,7 +50,7 @@ impl Broker {
 
 /// Returns up to `room` partitions of `topics`, beginning at `from`.
 fn page(mut topics: Vec<MetadataResponseTopic>, from: &Cursor, mut room: usize) -> DescribeTopicPartitionsResponse {
-    topics.retain(|topic| topic.name.as_ref() >= Some(&from.topic_name));
+    topics.retain(|topic| topic.name.as_ref().is_some_and(|name| *name >= from.topic_name));
     topics.sort_by(|a, b| a.name.cmp(&b.name));
 
     let mut page = DescribeTopicPartitionsResponse::default();
@@ -60,8 +61,9 @@ fn page(mut topics: Vec<MetadataResponseTopic>, from: &Cursor, mut room: usize) 
             .retain(|partition| name != from.topic_name || partition.partition_index >= from.partition_index);
 
         let next = topic.partitions.get(room).map(|partition| partition.partition_index);
+        // A full page still takes a topic that has no partition to list.
         if room > 0 || next.is_none() {
-            let partitions: Vec<_> = topic.partitions.into_iter().take(room).map(partition).collect();
+            let partitions: Vec<_> = topic.partitions.into_iter().take(room).map(describe_partition).collect();
             room -= partitions.len();
             let described = Topic::default().with_name(Some(name.clone())).with_topic_id(topic.topic_id);
             let described = described.with_error_code(topic.error_code).with_is_internal(topic.is_internal);
@@ -76,14 +78,14 @@ fn page(mut topics: Vec<MetadataResponseTopic>, from: &Cursor, mut room: usize) 
     page
 }
 
-fn partition(of: MetadataResponsePartition) -> Partition {
+fn describe_partition(partition: MetadataResponsePartition) -> Partition {
     Partition::default()
-        .with_partition_index(of.partition_index)
-        .with_leader_id(of.leader_id)
-        .with_leader_epoch(of.leader_epoch)
-        .with_replica_nodes(of.replica_nodes)
-        .with_isr_nodes(of.isr_nodes)
-        .with_offline_replicas(of.offline_replicas)
+        .with_partition_index(partition.partition_index)
+        .with_leader_id(partition.leader_id)
+        .with_leader_epoch(partition.leader_epoch)
+        .with_replica_nodes(partition.replica_nodes)
+        .with_isr_nodes(partition.isr_nodes)
+        .with_offline_replicas(partition.offline_replicas)
         // Java's client can't read null here.
         .with_eligible_leader_replicas(Some(Vec::new()))
         .with_last_known_elr(Some(Vec::new()))

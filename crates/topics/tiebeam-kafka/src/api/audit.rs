@@ -62,33 +62,36 @@ pub(super) fn changes(request: &Request, answer: &Bytes) -> Result<Vec<String>, 
             done!(IncrementalAlterConfigsResponse.responses, |result| result.error_code == 0 => result.resource_name)
         }
         ApiKey::DeleteTopics => {
-            done!(DeleteTopicsResponse.responses, |topic| topic.error_code == 0 => topic.name.clone().unwrap_or_default())
+            done!(DeleteTopicsResponse.responses, |topic| topic.error_code == 0
+                => topic.name.clone().unwrap_or_default())
         }
         ApiKey::DeleteRecords => {
-            done!(DeleteRecordsResponse.topics, |topic| topic.partitions.iter().any(|of| of.error_code == 0) => topic.name)
+            done!(DeleteRecordsResponse.topics, |topic| topic.partitions.iter().any(|result| result.error_code == 0)
+                => topic.name)
         }
         ApiKey::DeleteGroups => done!(DeleteGroupsResponse.results, |group| group.error_code == 0 => group.group_id),
         ApiKey::OffsetDelete => {
             let group = request.decode::<messages::OffsetDeleteRequest>()?.group_id;
-            done!(OffsetDeleteResponse.topics, |topic| topic.partitions.iter().any(|of| of.error_code == 0)
+            done!(OffsetDeleteResponse.topics, |topic| topic.partitions.iter().any(|result| result.error_code == 0)
                 => format!("{} in {}", group.0, topic.name.0))
         }
         ApiKey::AlterPartitionReassignments => done!(AlterPartitionReassignmentsResponse.responses,
-            |topic| topic.partitions.iter().any(|of| of.error_code == 0) => topic.name),
+            |topic| topic.partitions.iter().any(|result| result.error_code == 0) => topic.name),
         ApiKey::ElectLeaders => done!(ElectLeadersResponse.replica_election_results,
-            |topic| topic.partition_result.iter().any(|of| of.error_code == 0) => topic.topic),
+            |topic| topic.partition_result.iter().any(|result| result.error_code == 0) => topic.topic),
         ApiKey::WriteTxnMarkers => done!(WriteTxnMarkersResponse.markers,
-            |marker| marker.topics.iter().flat_map(|of| &of.partitions).any(|of| of.error_code == 0)
+            |marker| marker.topics.iter().flat_map(|topic| &topic.partitions).any(|result| result.error_code == 0)
             => format!("of producer {}", marker.producer_id.0)),
         ApiKey::AlterUserScramCredentials => {
             let deletions = request.decode::<messages::AlterUserScramCredentialsRequest>()?.deletions;
-            let verb = |user| if deletions.iter().any(|of| of.name == user) { "delete" } else { "set" };
+            let verb = |user| if deletions.iter().any(|deletion| deletion.name == user) { "delete" } else { "set" };
             done!(AlterUserScramCredentialsResponse.results, |result| result.error_code == 0
                 => format!("{} password of {}", verb(result.user.clone()), result.user))
         }
         ApiKey::AlterClientQuotas if !request.decode::<messages::AlterClientQuotasRequest>()?.validate_only => {
             done!(AlterClientQuotasResponse.entries, |entry| entry.error_code == 0
-                => quota_subject(entry.entity.iter().map(|part| (&part.entity_type, &part.entity_name))).unwrap_or_default())
+                => quota_subject(entry.entity.iter().map(|part| (&part.entity_type, &part.entity_name)))
+                    .unwrap_or_default())
         }
         ApiKey::CreateAcls => {
             let results = request.decode_answer::<messages::CreateAclsResponse>(answer)?.results;

@@ -74,7 +74,8 @@ impl TopicLists {
             Ok(Ok(all)) => (Arc::new(TopicList::after(before.as_deref(), all, topics).await), began_at),
             _ => (before.ok_or(ResponseError::CoordinatorLoadInProgress)?, now()),
         };
-        Ok(Arc::clone(&last.insert(read).0))
+        let (list, _) = last.insert(read);
+        Ok(Arc::clone(list))
     }
 }
 
@@ -85,7 +86,8 @@ impl TopicList {
         for topic in all {
             let id = TopicId(topic_id(&topic).as_u128());
             let numbered = (0..).zip(&topic.partitions);
-            let offline = numbered.filter(|(_, of)| health.get(&of.group).is_some_and(|set| set.is_offline));
+            let offline =
+                numbered.filter(|(_, partition)| health.get(&partition.group).is_some_and(|set| set.is_offline));
             list.offline.extend(offline.map(|(number, _)| (id, number)));
             list.topics.insert(topic.name, Topic { id, partitions: topic.partitions.len() as i32 });
         }

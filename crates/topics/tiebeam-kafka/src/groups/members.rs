@@ -66,7 +66,7 @@ impl Broker {
     /// Returns whether a group has members that read `topic`, be they Kafka's clients or Tiebeam's own consumers.
     pub(super) async fn has_announced_members(&self, topic: &str, group: &str) -> Result<bool, ResponseError> {
         let members = self.topics.group_members(topic).await.map_err(|_| ResponseError::CoordinatorNotAvailable)?;
-        Ok(members.iter().any(|(of, _)| of == group))
+        Ok(members.iter().any(|(joined, _)| joined == group))
     }
 }
 

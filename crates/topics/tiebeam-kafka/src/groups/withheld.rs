@@ -53,8 +53,9 @@ impl Broker {
             let Ok(entry) = self.topics.entry(topic).await else { continue };
             partitions.retain(|number| {
                 let partition = usize::try_from(*number).ok().and_then(|number| entry.meta.partitions.get(number));
-                let offline = partition.filter(|of| health.get(&of.group).is_some_and(|set| set.is_offline));
-                withheld.extend(offline.map(|of| of.group));
+                let offline =
+                    partition.filter(|partition| health.get(&partition.group).is_some_and(|set| set.is_offline));
+                withheld.extend(offline.map(|partition| partition.group));
                 offline.is_none()
             });
         }

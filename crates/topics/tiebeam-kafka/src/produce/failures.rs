@@ -51,7 +51,9 @@ impl FailedBatches {
         let key = || key_of(target, stamp);
         match error {
             None if known.is_empty() => {}
-            None => drop(known.remove(&key())),
+            None => {
+                known.remove(&key());
+            }
             Some(code) if code.is_retriable() => {
                 if known.len() >= KNOWN_MAX {
                     known.clear();

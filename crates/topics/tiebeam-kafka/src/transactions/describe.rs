@@ -174,7 +174,9 @@ fn state_name(entry: &Entry) -> StrBytes {
 
 fn describe(entry: &Entry) -> describe_transactions_response::TransactionState {
     let mut topics: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
-    for member in scope_of(entry).into_iter().flat_map(|scope| scope.members.values()).filter(|of| of.has_records) {
+    for member in
+        scope_of(entry).into_iter().flat_map(|scope| scope.members.values()).filter(|member| member.has_records)
+    {
         topics.entry(&member.topic).or_default().push(member.partition.cast_signed());
     }
     let topic = |(name, partitions): (&str, Vec<i32>)| {

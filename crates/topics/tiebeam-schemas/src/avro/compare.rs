@@ -30,6 +30,8 @@ struct Comparison<'a> {
 }
 
 impl Comparison<'_> {
+    /// Returns the reasons why a value of `written` can't be read as `read`. An empty result proves nothing once
+    /// `is_cut_short` is set.
     fn compare(&mut self, read: &Type, written: &Type, place: &str) -> Vec<String> {
         self.steps += 1;
         self.is_cut_short |= self.steps > STEPS_MAX || self.depth > DEPTH_MAX;
@@ -86,6 +88,8 @@ impl Comparison<'_> {
         reasons
     }
 
+    /// Compares two named types, given by their indexes, and remembers the verdict. A pair counts as compatible while
+    /// it is being compared, which ends the recursion of a type that contains itself.
     fn named(&mut self, read: usize, written: usize, place: &str) -> Vec<String> {
         let pair = (read, written);
         let Self { reader, writer, .. } = *self;

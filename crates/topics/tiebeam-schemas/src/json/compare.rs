@@ -118,16 +118,22 @@ struct Comparison {
 }
 
 impl Comparison {
+    /// Returns the reasons why `reader` may reject a value that `writer` accepts. An empty result proves nothing once
+    /// `is_cut_short` is set, so [`schemas`] checks that.
     fn compare(&mut self, reader: Node<'_>, writer: Node<'_>, path: &str) -> Vec<String> {
         let pair = (std::ptr::from_ref(reader.value), std::ptr::from_ref(writer.value));
         self.steps += 1;
         self.is_cut_short |= self.steps > STEPS_MAX || self.open.len() > DEPTH_MAX;
-        if self.is_cut_short || *reader.value == true || *writer.value == false || self.open.contains(&pair) {
+        // The schema `true` accepts each value, and `false` none.
+        let is_trivial = *reader.value == true || *writer.value == false;
+        if self.is_cut_short || is_trivial || self.open.contains(&pair) {
             return Vec::new();
         }
 
         self.open.push(pair);
-        if let (read, written @ Some(_)) | (read @ Some(_), written) = (reader.replacement(), writer.replacement()) {
+        let read = reader.replacement();
+        let written = writer.replacement();
+        if read.is_some() || written.is_some() {
             let reasons = self.compare(read.unwrap_or(reader), written.unwrap_or(writer), path);
             self.open.pop();
             return reasons;
@@ -151,6 +157,7 @@ impl Comparison {
         reasons
     }
 
+    /// Returns up to 100 reasons why the keywords of `reader` may reject a value that `writer` accepts.
     fn keywords(&mut self, reader: Node<'_>, writer: Node<'_>, path: &str) -> Vec<String> {
         if *reader.value == false {
             return vec![format!("{path} may be written, but the reader forbids it")];
@@ -322,7 +329,7 @@ impl Comparison {
             (read, written) => read.is_none() && written.is_none(),
         };
         let items = reader.value.as_array().into_iter().flatten();
-        let mut children = items.chain(reader.value.as_object().into_iter().flat_map(|of| of.values()));
+        let mut children = items.chain(reader.value.as_object().into_iter().flat_map(|object| object.values()));
         is_same && children.all(|child| self.has_same_targets(reader.at(child), writer))
     }
 }

@@ -23,6 +23,7 @@ const META: &str = r#"import "google/protobuf/descriptor.proto";
     extend google.protobuf.EnumOptions { Meta enum_meta = 1088; }
     extend google.protobuf.EnumValueOptions { Meta enum_value_meta = 1088; }"#;
 
+/// Returns the declarations in a file of the package `google.type`, given its name without the extension.
 fn google_type(file: &str) -> Option<&'static str> {
     Some(match file {
         "calendar_period" => {

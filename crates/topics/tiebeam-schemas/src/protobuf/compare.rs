@@ -6,6 +6,7 @@ use prost_reflect::{Cardinality, FieldDescriptor, FileDescriptor, Kind, MessageD
 
 use super::outline::{oneof, type_of};
 
+/// Returns the reasons why `reader` can't read the messages of `writer`; none if it can.
 pub(super) fn files(reader: &FileDescriptor, writer: &FileDescriptor) -> Vec<String> {
     let read = reader.package_name();
     let written = writer.package_name();

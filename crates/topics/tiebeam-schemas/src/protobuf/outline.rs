@@ -9,8 +9,8 @@ pub(super) fn file(file: &FileDescriptor) -> String {
         lines.push(format!("package {};", file.package_name()));
     }
     lines.extend(file.dependencies().map(|import| format!("import {:?};", import.name())));
-    lines.extend(file.messages().flat_map(|of| message(&of)));
-    lines.extend(file.enums().flat_map(|of| enumeration(&of)));
+    lines.extend(file.messages().flat_map(|descriptor| message(&descriptor)));
+    lines.extend(file.enums().flat_map(|descriptor| enumeration(&descriptor)));
     lines.join("\n")
 }
 
@@ -19,21 +19,23 @@ fn block(head: &str, lines: impl IntoIterator<Item = String>) -> Vec<String> {
     [format!("{head} {{")].into_iter().chain(lines).chain(["}".to_owned()]).collect()
 }
 
-fn message(of: &MessageDescriptor) -> Vec<String> {
-    let mut lines: Vec<_> = of.fields().filter(|field| oneof(field).is_none()).map(|of| field(&of)).collect();
-    for group in of.oneofs().filter(|group| group.fields().any(|field| oneof(&field).is_some())) {
-        lines.extend(block(&format!("oneof {}", group.name()), group.fields().map(|of| field(&of))));
+fn message(descriptor: &MessageDescriptor) -> Vec<String> {
+    let mut lines: Vec<_> =
+        descriptor.fields().filter(|field| oneof(field).is_none()).map(|member| field(&member)).collect();
+    for group in descriptor.oneofs().filter(|group| group.fields().any(|field| oneof(&field).is_some())) {
+        lines.extend(block(&format!("oneof {}", group.name()), group.fields().map(|member| field(&member))));
     }
-    lines.extend(of.child_messages().filter(|child| !child.is_map_entry()).flat_map(|child| message(&child)));
-    lines.extend(of.child_enums().flat_map(|child| enumeration(&child)));
-    block(&format!("message {}", of.name()), lines)
+    lines.extend(descriptor.child_messages().filter(|child| !child.is_map_entry()).flat_map(|child| message(&child)));
+    lines.extend(descriptor.child_enums().flat_map(|child| enumeration(&child)));
+    block(&format!("message {}", descriptor.name()), lines)
 }
 
-fn enumeration(of: &EnumDescriptor) -> Vec<String> {
-    let has_aliases = of.enum_descriptor_proto().options.as_ref().is_some_and(|options| options.allow_alias());
-    let values = of.enum_descriptor_proto().value.iter().map(|value| format!("{} = {};", value.name(), value.number()));
+fn enumeration(descriptor: &EnumDescriptor) -> Vec<String> {
+    let has_aliases = descriptor.enum_descriptor_proto().options.as_ref().is_some_and(|options| options.allow_alias());
+    let values =
+        descriptor.enum_descriptor_proto().value.iter().map(|value| format!("{} = {};", value.name(), value.number()));
     let option = has_aliases.then(|| "option allow_alias = true;".to_owned());
-    block(&format!("enum {}", of.name()), option.into_iter().chain(values))
+    block(&format!("enum {}", descriptor.name()), option.into_iter().chain(values))
 }
 
 fn field(field: &FieldDescriptor) -> String {

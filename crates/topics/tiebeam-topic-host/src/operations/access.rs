@@ -24,7 +24,7 @@ pub(super) fn any_change() -> Need {
 
 /// Those whom the audit entries are about must not be able to erase them with a short retention.
 pub(super) fn check_may_alter(call: &Call, topic: &str) -> Result<(), Problem> {
-    if is_event_topic(topic) && call.caller().role() < Some(AccessRole::Administrator) {
+    if is_event_topic(topic) && call.caller().role().is_none_or(|role| role < AccessRole::Administrator) {
         return Err(Problem::forbidden(format!("topic {topic} holds events, so this needs the role administrator")));
     }
     Ok(())

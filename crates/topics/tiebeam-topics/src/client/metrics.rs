@@ -50,7 +50,9 @@ impl Counters {
         let mut published = lock(&self.published);
         match published.get_mut(topic) {
             Some(count) => *count += records as u64,
-            None => drop(published.insert(topic.to_owned(), records as u64)),
+            None => {
+                published.insert(topic.to_owned(), records as u64);
+            }
         }
     }
 

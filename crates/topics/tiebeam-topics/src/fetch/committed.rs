@@ -24,7 +24,8 @@ pub(crate) fn find_aborted(group: &Group<Partition>, batches: &[StoredBatch]) ->
     let (start, ranges) = group.read(|partition| (partition.start(), aborted_among(partition, batches)));
     let is_aborted = |batch: &StoredBatch| {
         let Some(producer) = batch.transactional_producer().filter(|_| !batch.is_control()) else { return false };
-        let has_batch = |of: &AbortedRange| of.producer == producer && (of.first..=of.last).contains(&batch.base);
+        let has_batch =
+            |range: &AbortedRange| range.producer == producer && (range.first..=range.last).contains(&batch.base);
         // The partition forgets the transactions of deleted records, which may have been read just before.
         batch.end() <= start || ranges.iter().any(has_batch)
     };

@@ -124,7 +124,7 @@ impl FetchRequest {
 
     pub(super) fn decode_with_view(bytes: &[u8]) -> Result<(Self, View), DecodeError> {
         match bytes.first() {
-            Some(&LOG_VERSION) => codec::decode(LOG_VERSION, bytes).map(|(request, of)| (request, View::Log(of))),
+            Some(&LOG_VERSION) => codec::decode(LOG_VERSION, bytes).map(|(request, view)| (request, View::Log(view))),
             _ => Ok((codec::decode(VERSION, bytes)?, View::Records)),
         }
     }

@@ -44,8 +44,8 @@ impl QueueWatch {
     /// Answers as soon as a group isn't idle, or when the time is up. `replicas` has an entry for each group.
     pub(super) async fn answer(&self, replicas: Vec<Option<Replica>>) -> Bytes {
         let look = || -> Vec<Readiness> {
-            let of = |replica: &Option<Replica>| replica.as_ref().map(|(group, _)| self.readiness(group).0);
-            replicas.iter().map(|replica| of(replica).unwrap_or(Readiness::NotLeader(None))).collect()
+            let readiness = |replica: &Option<Replica>| replica.as_ref().map(|(group, _)| self.readiness(group).0);
+            replicas.iter().map(|replica| readiness(replica).unwrap_or(Readiness::NotLeader(None))).collect()
         };
         let mut found = look();
         if self.wait_ms > 0 && found.iter().all(|found| *found == Readiness::Idle) {

@@ -321,8 +321,12 @@ impl Window {
         let Some(queue) = self.by_key.get_mut(&key) else { return };
         queue.pop_front();
         match queue.front() {
-            Some(next) => drop(self.ready.insert(*next)),
-            None => drop(self.by_key.remove(&key)),
+            Some(next) => {
+                self.ready.insert(*next);
+            }
+            None => {
+                self.by_key.remove(&key);
+            }
         }
     }
 

@@ -106,7 +106,9 @@ impl Consumers {
                 let reason = format!("partition has {CONSUMERS_MAX} consumers, the most it may");
                 return CommitReply::Invalid { reason };
             }
-            None => drop(self.0.insert(consumer, next)),
+            None => {
+                self.0.insert(consumer, next);
+            }
         }
         CommitReply::Committed
     }

@@ -135,7 +135,7 @@ impl Queues {
     /// Stores a definition unless a newer one is here. A queue that is new, or replaces a deleted one, begins at
     /// `next`.
     fn adopt(&mut self, name: String, definition: Definition, next: Offset) -> QueueReply {
-        let age = |of: &Definition| (of.created_ms, of.revision);
+        let age = |definition: &Definition| (definition.created_ms, definition.revision);
         match self.0.get_mut(&name) {
             Some(queue) if age(&queue.definition) >= age(&definition) => {}
             Some(queue) if queue.definition.created_ms == definition.created_ms => queue.definition = definition,

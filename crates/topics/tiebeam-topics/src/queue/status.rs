@@ -118,6 +118,7 @@ impl Queue {
         })
     }
 
+    /// Returns the queue's definition in one partition, if that answers and has one, and the partition's counts.
     async fn partition_status(&self, source: &Source) -> (Option<Definition>, QueuePartition) {
         let client = &self.topics.inner.client;
         let found = self.topics.unless_offline(&source.meta, source.summaries(client)).await;

@@ -56,7 +56,7 @@ impl SettingChanges {
     /// limit that the topic needs, as with [`Self::retention`].
     pub fn reset_all(self) -> Self {
         let is_own = |setting: &Setting| setting.is_fixed() || [WHEN_FULL, RETENTION_READERS].contains(&setting.name);
-        let is_reset = |of: &&Setting| !is_own(of) && !OF_RETENTION.contains(&of.name);
+        let is_reset = |setting: &&Setting| !is_own(setting) && !OF_RETENTION.contains(&setting.name);
         SETTINGS
             .iter()
             .filter(is_reset)

@@ -100,7 +100,8 @@ pub(super) fn delete_records(asked: &mut DeleteRecordsRequest, check: &mut Check
         |topic| {
             let refused = DeleteRecordsPartitionResult::default().with_low_watermark(-1);
             let refused = refused.with_error_code(check.topic(Delete, &topic.name)?);
-            let partitions = topic.partitions.iter().map(|of| refused.clone().with_partition_index(of.partition_index));
+            let partitions =
+                topic.partitions.iter().map(|asked| refused.clone().with_partition_index(asked.partition_index));
             Some(
                 DeleteRecordsTopicResult::default().with_name(topic.name.clone()).with_partitions(partitions.collect()),
             )

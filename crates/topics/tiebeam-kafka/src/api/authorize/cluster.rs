@@ -87,7 +87,8 @@ pub(super) fn alter_credentials(
 ) -> Verdict<AlterUserScramCredentialsResponse> {
     Verdict::whole(check.cluster(Alter), |answer: AlterUserScramCredentialsResponse, code| {
         let refused = AlterUserScramCredentialsResult::default().with_error_code(code).with_error_message(None);
-        let users = asked.deletions.iter().map(|of| &of.name).chain(asked.upsertions.iter().map(|of| &of.name));
+        let users =
+            asked.deletions.iter().map(|change| &change.name).chain(asked.upsertions.iter().map(|change| &change.name));
         let results = BTreeSet::from_iter(users).into_iter().map(|user| refused.clone().with_user(user.clone()));
         answer.with_results(results.collect())
     })

@@ -200,7 +200,10 @@ pub(super) fn describe_consumers(
     .and(move |answer| {
         for group in &mut answer.groups {
             let assignments = group.members.iter().flat_map(|member| [&member.assignment, &member.target_assignment]);
-            if !assignments.flat_map(|of| &of.topic_partitions).all(|topic| is_visible(&topic.topic_name)) {
+            if !assignments
+                .flat_map(|assignment| &assignment.topic_partitions)
+                .all(|topic| is_visible(&topic.topic_name))
+            {
                 *group = refusal(group.group_id.clone(), ResponseError::TopicAuthorizationFailed.code());
             } else if let Some(operations) = &operations {
                 group.authorized_operations = operations(&group.group_id);

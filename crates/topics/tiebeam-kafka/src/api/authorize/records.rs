@@ -40,7 +40,7 @@ pub(super) fn fetch(asked: &mut FetchRequest, check: &mut Check) -> Verdict<Fetc
         |topic| {
             let refused =
                 PartitionData::default().with_error_code(check.topic(Read, &topic.topic)?).with_high_watermark(-1);
-            let partitions = topic.partitions.iter().map(|of| refused.clone().with_partition_index(of.partition));
+            let partitions = topic.partitions.iter().map(|asked| refused.clone().with_partition_index(asked.partition));
             Some(
                 FetchableTopicResponse::default().with_topic(topic.topic.clone()).with_partitions(partitions.collect()),
             )
@@ -54,7 +54,8 @@ pub(super) fn list_offsets(asked: &mut ListOffsetsRequest, check: &mut Check) ->
         |answer: &mut ListOffsetsResponse| &mut answer.topics,
         |topic| {
             let refused = ListOffsetsPartitionResponse::default().with_error_code(check.topic(Describe, &topic.name)?);
-            let partitions = topic.partitions.iter().map(|of| refused.clone().with_partition_index(of.partition_index));
+            let partitions =
+                topic.partitions.iter().map(|asked| refused.clone().with_partition_index(asked.partition_index));
             Some(
                 ListOffsetsTopicResponse::default().with_name(topic.name.clone()).with_partitions(partitions.collect()),
             )
@@ -71,7 +72,7 @@ pub(super) fn leader_epochs(
         |answer: &mut OffsetForLeaderEpochResponse| &mut answer.topics,
         |topic| {
             let refused = EpochEndOffset::default().with_error_code(check.topic(Describe, &topic.topic)?);
-            let partitions = topic.partitions.iter().map(|of| refused.clone().with_partition(of.partition));
+            let partitions = topic.partitions.iter().map(|asked| refused.clone().with_partition(asked.partition));
             Some(
                 OffsetForLeaderTopicResult::default()
                     .with_topic(topic.topic.clone())

@@ -168,7 +168,8 @@ impl Export<'_> {
             let Some((last, _)) = page.last() else { break };
             after = last.clone();
             // A transaction can't move a consumer that has a state.
-            moved.extend(page.into_iter().filter(|(name, of)| groups.contains(name) && of.state.is_empty()));
+            moved
+                .extend(page.into_iter().filter(|(name, consumer)| groups.contains(name) && consumer.state.is_empty()));
         }
         if moved.is_empty() {
             return Ok(());
