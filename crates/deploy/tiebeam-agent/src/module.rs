@@ -100,7 +100,10 @@ fn backend(system: System, actor: Pid) -> Backend {
     let call = move |body: Bytes, left| {
         let system = system.clone();
         let json = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&body).to_vec();
-        async move { ActorGroup::call_json(&system, actor, json, left).await?.map(Bytes::from).map_err(Failure::Invalid) }
+        async move {
+            let answer = ActorGroup::call_json(&system, actor, json, left).await?;
+            answer.map(Bytes::from).map_err(Failure::Invalid)
+        }
     };
     Backend::calls(call).with_actor(actor)
 }

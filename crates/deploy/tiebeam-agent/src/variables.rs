@@ -37,7 +37,11 @@ impl Variables {
             let secret = match timeout(WARN_AFTER, &mut read).await {
                 Ok(secret) => secret,
                 Err(_) => {
-                    tracing::warn!(%instance, path = path.as_str(), "instance can't start until a core gives it a secret");
+                    tracing::warn!(
+                        %instance,
+                        path = path.as_str(),
+                        "instance can't start until a core gives it a secret"
+                    );
                     instance.log(&format!("tiebeam: instance waits for the cores to read its secret {name}"));
                     read.await
                 }

@@ -34,7 +34,8 @@ pub enum DeploymentCallError {
     },
     /// The instance or its node was lost during the call, which may have been handled.
     #[error(
-        "instance {instance} of service {service:?} on node {} was lost, and may have handled the call: {reason}", .node.0
+        "instance {instance} of service {service:?} on node {} was lost, and may have handled the call: {reason}",
+        .node.0
     )]
     Lost {
         /// The name of the deployment that was called.

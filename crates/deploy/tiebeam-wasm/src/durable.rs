@@ -45,6 +45,8 @@ impl Release {
         outcomes
     }
 
+    /// Runs `job` in the `idle` sandbox, or in a new one. After a trap at a later input it repeats the job with fewer
+    /// inputs. Returns `None` if no sandbox can be made.
     async fn run_job(&self, idle: &mut Option<Sandbox>, mut job: Job) -> Option<(Outcome, usize)> {
         let mut is_repeated = false;
         let trap = loop {

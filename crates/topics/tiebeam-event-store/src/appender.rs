@@ -101,8 +101,8 @@ impl Appender {
         }
     }
 
-    /// Appends those of `events` that aren't stored yet. Returns the offset of the first event, if this attempt has sent
-    /// all of them and the partition names it.
+    /// Appends those of `events` that aren't stored yet. Returns the offset of the first event, if this attempt has
+    /// sent all of them and the partition names it.
     async fn attempt(&mut self, first: u64, events: &[Bytes]) -> Result<Option<u64>, AppendError> {
         let partition = self.topics.partition(self.source).await?;
         let mut producer = match self.producer {

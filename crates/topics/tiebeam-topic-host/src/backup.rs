@@ -2,15 +2,16 @@
 //!
 //! A backup isn't taken at one moment, so its order decides what holds after a restore:
 //!
-//! 1. **Consumers and the jobs of queues**, before anything else in the backup. Whatever a consumer did before it committed is in the backup,
-//!    and no offset lies beyond the records.
+//! 1. **Consumers and the jobs of queues**, before anything else in the backup. Whatever a consumer did before it
+//!    committed is in the backup, and no offset lies beyond the records.
 //! 2. **Queues of delayed records**, in the order in which a record passes them. It is found at least once.
 //! 3. **The ends of all other partitions**, together with the counts of their producers. The source of a flow follows
 //!    its target, so the target has no result whose cause is missing, and the flow skips exactly those that it has.
 //!    The flow's checkpoints are read with the end of its target, and its dead letters follow like its source.
 //!
 //! Topics in memory are saved without records. In a cluster with transactions, no commit is decided during step 3, and
-//! the offsets that transactions have moved since step 1 are read again. So each transaction is saved whole or not at all.
+//! the offsets that transactions have moved since step 1 are read again. So each transaction is saved whole or not at
+//! all.
 //!
 //! Deletions of records wait from before step 1 until the records are copied. If one gets through all the same, and
 //! takes records that a saved consumer or a transaction may need, the backup begins again.

@@ -110,8 +110,8 @@ impl Progress {
     }
 }
 
-/// Returns the offset before which all `nodes` have compacted `group`. From cluster version 4 on, it counts only once the
-/// leader has stored it.
+/// Returns the offset before which all `nodes` have compacted `group`. From cluster version 4 on, it counts only once
+/// the leader has stored it.
 async fn compacted_everywhere(group: &Group<Partition>, cluster: &Cluster, nodes: &[NodeId]) -> Offset {
     let end = compacted_end(cluster, nodes, group.id()).await;
     if group.cluster_version() < ClusterVersion::V4 {

@@ -84,7 +84,10 @@ impl Section for TopicsSection {
 
 /// A directory of the configuration can't be used.
 #[derive(Debug, thiserror::Error)]
-#[error("directory {} of topics.directories can't be used; hint: it must be writable, and this node's own", dir.display())]
+#[error(
+    "directory {} of topics.directories can't be used; hint: it must be writable, and this node's own",
+    dir.display()
+)]
 pub struct DirectoryError {
     dir: PathBuf,
     source: io::Error,
@@ -208,8 +211,8 @@ impl Directories {
     }
 }
 
-/// Locks the directory `name` at `dir`. Refuses one that was used before and has lost its lock file: an empty mount point
-/// would hide the segments, and take new ones.
+/// Locks the directory `name` at `dir`. Refuses one that was used before and has lost its lock file: an empty mount
+/// point would hide the segments, and take new ones.
 fn lock_directory(disk: &dyn Disk, used: &Path, name: &str, dir: &Path) -> io::Result<Box<dyn DiskLock>> {
     let lock_file = dir.join(LOCK_FILE);
     if disk.open(&used.join(name)).is_ok() && disk.open(&lock_file).is_err_and(|e| e.kind() == io::ErrorKind::NotFound)

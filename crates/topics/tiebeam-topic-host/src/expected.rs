@@ -42,7 +42,8 @@ pub(crate) async fn partitions(
             None => stored.as_ref().map(|stored| stored.of(&layout, &topic)).unwrap_or_default(),
         };
         for (number, partition) in topic.partitions.iter().enumerate() {
-            let nodes = preferred_first(topics.replicas(partition).0, partition.group, replication.pins.get(number));
+            let (replicas, _) = topics.replicas(partition);
+            let nodes = preferred_first(replicas, partition.group, replication.pins.get(number));
             let nodes = nodes.into_iter().map(|node| node.0);
             let mut group = ExpectedGroup::of_topic(partition.group.0, &topic.name, number as u32, nodes);
             group.wanted = replication.wanted(number).min(layout.cores.len());

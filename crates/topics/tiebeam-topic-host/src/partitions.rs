@@ -119,8 +119,8 @@ impl Partitions {
         }
     }
 
-    /// Returns the layout by which to host `topics`, and whether it is new enough for all of them. It must be the latest
-    /// one to found a partition, and at the start of a node that has no data.
+    /// Returns the layout by which to host `topics`, and whether it is new enough for all of them. It must be the
+    /// latest one to found a partition, and at the start of a node that has no data.
     async fn layout_for(&self, topics: &[TopicMeta], has_opened: bool) -> (Arc<Layout>, bool) {
         let layout = self.layout.layout();
         let mut partitions = topics.iter().flat_map(|topic| &topic.partitions);

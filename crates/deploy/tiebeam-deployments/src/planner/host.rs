@@ -76,6 +76,11 @@ impl Host {
         matches!(self.presence, Presence::New | Presence::Stable)
     }
 
+    /// Returns whether this planner has had a report of the node.
+    pub(super) const fn has_reported(&self) -> bool {
+        self.profile_revision != 0
+    }
+
     pub(super) const fn is_lost(&self) -> bool {
         matches!(self.presence, Presence::Lost | Presence::Gone)
     }

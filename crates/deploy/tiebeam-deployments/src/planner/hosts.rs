@@ -165,7 +165,7 @@ impl Hosts {
             host.up_since = now;
             self.has_changed = true;
         }
-        if host.profile_revision == 0 || before.profile != host.report.profile {
+        if !host.has_reported() || before.profile != host.report.profile {
             self.revision += 1;
             let zones = self.zones.len();
             host.zone = *self.zones.entry(host.report.profile.zone.clone()).or_insert(zones);
@@ -207,7 +207,7 @@ impl Hosts {
                 (Presence::Gone, _) => Presence::Gone,
                 (Presence::Lost, silence) if silence >= GONE_AFTER && is_informed => Presence::Gone,
                 (_, silence) if silence >= LOST_AFTER => Presence::Lost,
-                _ if host.profile_revision == 0 && others_have_reported_since(host.heard_at) => Presence::Lost,
+                _ if !host.has_reported() && others_have_reported_since(host.heard_at) => Presence::Lost,
                 (Presence::New, _) if now.since(host.up_since) >= STABLE_AFTER => Presence::Stable,
                 (presence, _) => presence,
             };

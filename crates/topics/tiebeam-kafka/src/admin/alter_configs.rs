@@ -203,7 +203,8 @@ fn check_for_broker(config: &AlterableConfig) -> Result<(), Refusal> {
         }
         (APPEND | SUBTRACT, Some(_)) => Err((ResponseError::InvalidConfig, format!("{name} is no list"))),
         (SET | DELETE | APPEND | SUBTRACT, None) => Err(invalid(format!(
-            "{name} can't be changed at run time, only {} can; hint: set it for each topic, or in the node's configuration",
+            "{name} can't be changed at run time, only {} can; hint: set it for each topic, or in the node's \
+             configuration",
             DYNAMIC.each_ref().map(Dynamic::name).join(", ")
         ))),
         (other, _) => Err(unknown_operation(other)),

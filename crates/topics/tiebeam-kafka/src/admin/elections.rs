@@ -58,8 +58,9 @@ impl Broker {
             let topic = ReplicaElectionResult::default().with_topic(TopicName((*name).to_owned().into()));
             topic.with_partition_result(indexes.iter().filter_map(|index| answer(name, *index)).collect())
         });
+        let (code, _) = outcome(&results);
         // Version 0 has error codes for partitions only.
-        let code = if version > 0 { outcome(&results).0 } else { 0 };
+        let code = if version > 0 { code } else { 0 };
         ElectLeadersResponse::default().with_error_code(code).with_replica_election_results(answers.collect())
     }
 

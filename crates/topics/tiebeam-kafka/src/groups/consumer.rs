@@ -134,8 +134,8 @@ impl Broker {
 }
 
 fn needs_classic_leader() -> Refusal {
-    let reason = "group has members of the classic protocol that are no consumers, or have an assignor with data of its \
-                  own; hint: stop them first, or set group.protocol=classic";
+    let reason = "group has members of the classic protocol that are no consumers, or have an assignor with data of \
+                  its own; hint: stop them first, or set group.protocol=classic";
     Refusal::new(ResponseError::GroupIdNotFound, reason)
 }
 

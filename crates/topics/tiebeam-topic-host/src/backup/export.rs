@@ -164,7 +164,8 @@ impl<'a> Export<'a> {
         Ok(())
     }
 
-    /// Notes the lowest of the `offsets` of consumers, but for those that the start of the partition has passed already.
+    /// Notes the lowest of the `offsets` of consumers, but for those that the start of the partition has passed
+    /// already.
     async fn note_unread(
         &self,
         exported: ExportedPartition<'_>,
@@ -263,7 +264,8 @@ impl<'a> Export<'a> {
         look.map(move |result| if exported.is_durable() { result } else { Ok(()) }).boxed()
     }
 
-    /// Notes the range of a partition's records and the checkpoints of flows, and writes the producers that belong to it.
+    /// Notes the range of a partition's records and the checkpoints of flows, and writes the producers that belong to
+    /// it.
     async fn look(&self, exported: ExportedPartition<'_>, flows: Flows) -> Result<Contents, BackupError> {
         let (mut contents, mut checkpoints) = self.contents_with_checkpoints(exported).await?;
 

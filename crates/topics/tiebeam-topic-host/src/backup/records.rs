@@ -23,8 +23,8 @@ const ALIGNED_BYTES_MIN: usize = 1024 * 1024;
 /// A smaller last piece is read again with the new records, so that frequent backups don't add up tiny pieces.
 const KEPT_BYTES_MIN: u64 = 16 * 1024;
 
-/// Replaces the offset of the compaction in the name of a piece that may lack a transaction which is committed later. No
-/// partition has this offset, so the next backup reads the records again.
+/// Replaces the offset of the compaction in the name of a piece that may lack a transaction which is committed later.
+/// No partition has this offset, so the next backup reads the records again.
 const PROVISIONAL: Offset = Offset::MAX;
 
 /// How long a replica may take to apply a record that its leader has.

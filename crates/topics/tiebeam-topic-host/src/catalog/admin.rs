@@ -43,7 +43,11 @@ impl catalog::Catalog for Catalog {
     }
 
     fn latest_entry<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<Option<Arc<TopicEntry>>, CatalogError>> {
-        async move { self.stored(name).await.and_then(|found| found.map(check_restored).transpose()).map_err(unreadable) }.boxed()
+        async move {
+            let stored = self.stored(name).await;
+            stored.and_then(|found| found.map(check_restored).transpose()).map_err(unreadable)
+        }
+        .boxed()
     }
 
     fn schemas(&self) -> tiebeam_topics::schema::Schemas {

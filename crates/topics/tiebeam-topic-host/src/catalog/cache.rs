@@ -89,8 +89,8 @@ impl Cache {
         lock(&self.state).topics.get(topic).cloned()
     }
 
-    /// Returns the result of `read`, which renews an old entry; `None` if the key store doesn't answer, or didn't a moment
-    /// ago.
+    /// Returns the result of `read`, which renews an old entry; `None` if the key store doesn't answer, or didn't a
+    /// moment ago.
     pub(super) async fn renew<T>(&self, read: impl Future<Output = T>) -> Option<T> {
         if tiebeam_world::now() < lock(&self.state).silent_until {
             return None;

@@ -57,8 +57,8 @@ impl ReplicaCounts {
 }
 
 impl Catalog {
-    /// Returns the counts, given the next unused id of a group. Lists the topics unless the last change of any partition
-    /// was a creation by this catalog. The counts are exact if `next_group` is still unused afterwards.
+    /// Returns the counts, given the next unused id of a group. Lists the topics unless the last change of any
+    /// partition was a creation by this catalog. The counts are exact if `next_group` is still unused afterwards.
     pub(super) async fn count_replicas(&self, next_group: u64) -> Result<ReplicaCounts, CreateTopicError> {
         let deleted_at = self.kv.get(DELETED_GROUPS).await?.map(|pair| pair.revision).unwrap_or_default();
         let mut counts = ReplicaCounts::empty(self.latest_layout().await?, next_group, deleted_at);

@@ -179,8 +179,8 @@ impl Catalog {
     }
 }
 
-/// Puts the `nodes` of `group` in the order in which Kafka's clients see them: that of its `pin`, or else beginning with
-/// the one that founds the group, and so leads it first.
+/// Puts the `nodes` of `group` in the order in which Kafka's clients see them: that of its `pin`, or else beginning
+/// with the one that founds the group, and so leads it first.
 pub(crate) fn preferred_first(mut nodes: Vec<NodeId>, group: GroupId, pin: Option<&Pin>) -> Vec<NodeId> {
     nodes.sort_unstable();
     match pin {

@@ -1,4 +1,5 @@
-//! Reports the lag of each group in a whole topic. A partition's leader knows only the groups that have committed there.
+//! Reports the lag of each group in a whole topic. A partition's leader knows only the groups that have committed
+//! there.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;

@@ -39,7 +39,8 @@ impl<'a> ReportedOffsets<'a> {
         self.topics.contains_key(topic)
     }
 
-    /// Returns the number of records behind the offsets of `consumer`. A partition that is electing a leader is left out.
+    /// Returns the number of records behind the offsets of `consumer`. A partition that is electing a leader is left
+    /// out.
     ///
     /// # Errors
     /// [`OfflinePartition`].

@@ -120,14 +120,17 @@ pub(super) fn read_error(error: &ReadError) -> PageError {
     }
 }
 
+/// Renders the filter form and a list of records, or a single record if the address has the parameter `one`.
 pub(super) fn render(address: &Address, Records { page, left_out }: &Records) -> Markup {
     let topic = address.get("name").unwrap_or_default();
-    let is_one = address.get("one").is_some();
+    let is_single = address.get("one").is_some();
+    // Only a list that begins at an offset has a pager. An empty value removes a parameter from a link.
     let newest = address.get("from").map(|_| address.with(&[("from", ""), ("one", "")]));
+    let following = |next: &dyn ToString| address.get("from").map(|_| address.with(&[("from", &next.to_string())]));
 
     html! {
-        h2 #records-title { @if is_one { "Record" } @else if address.get("from").is_none() { "Newest records" } @else { "Records" } }
-        @if !is_one {
+        h2 #records-title { @if is_single { "Record" } @else if address.get("from").is_none() { "Newest records" } @else { "Records" } }
+        @if !is_single {
             form.filter action="topic#records" {
                 input type="hidden" name="name" value=(topic);
                 label { "Partition" input name="partition" inputmode="numeric" size="5" placeholder="all" value=(address.get("partition").unwrap_or_default()); }
@@ -145,16 +148,16 @@ pub(super) fn render(address: &Address, Records { page, left_out }: &Records) ->
             Err(reason) => p.problem { "The records can't be read now: " (reason) },
             Ok(page) if page.records.is_empty() && address.get("filter").is_some() => {
                 (empty("No record is selected", format!("A page searches up to {SEARCHED_MAX} records.")))
-                (pager(newest, address.get("from").map(|_| address.with(&[("from", &page.next.to_string())]))))
+                (pager(newest, following(&page.next)))
             }
             Ok(page) if page.records.is_empty() => { @if *left_out == 0 { (empty("No records from here on", "New ones appear by themselves.")) } }
-            Ok(page) if is_one => { @for (partition, record) in &page.records { (single(address, *partition, record)) } }
+            Ok(page) if is_single => { @for (partition, record) in &page.records { (single(address, *partition, record)) } }
             Ok(page) => {
                 (table(&page.records.iter().map(|(partition, record)| row(topic, *partition, record)).collect::<Vec<_>>()))
-                (pager(newest, address.get("from").map(|_| address.with(&[("from", &page.next.to_string())]))))
+                (pager(newest, following(&page.next)))
             }
         }
-        @if is_one { nav.pager aria-label="Pages" { a href=(link("topic", &[("name", topic)])) { "Back to the topic" } } }
+        @if is_single { nav.pager aria-label="Pages" { a href=(link("topic", &[("name", topic)])) { "Back to the topic" } } }
     }
 }
 

@@ -154,14 +154,19 @@ impl<T: Send + 'static> TopicFlow<T> {
         K: Ord + Clone + Serialize + DeserializeOwned + Send + 'static,
         S: Clone + Serialize + DeserializeOwned + Send + 'static,
     {
-        let functions = Arc::new((key, init, f));
+        let key = Arc::new(key);
+        let init = Arc::new(init);
+        let f = Arc::new(f);
         self.then(move |before| {
-            let of = Arc::clone(&functions);
-            let init = Arc::clone(&functions);
-            let add = Arc::clone(&functions);
-            let of = move |event: &T| (of.0)(event);
-            let init = move || (init.1)();
-            Box::new(ByKey::new(before, of, init, move |value: &mut S, event: T| (add.2)(value, event)))
+            let key = Arc::clone(&key);
+            let init = Arc::clone(&init);
+            let f = Arc::clone(&f);
+            Box::new(ByKey::new(
+                before,
+                move |event: &T| key(event),
+                move || init(),
+                move |value: &mut S, event: T| f(value, event),
+            ))
         })
     }
 
@@ -191,7 +196,7 @@ impl<T: Send + 'static> TopicFlow<T> {
     pub fn reduce_by_window<K, S>(
         self,
         window: Window,
-        of: impl Fn(&T) -> (u64, K) + Send + Sync + 'static,
+        time_and_key: impl Fn(&T) -> (u64, K) + Send + Sync + 'static,
         init: impl Fn() -> S + Send + Sync + 'static,
         f: impl Fn(&mut S, T) + Send + Sync + 'static,
     ) -> TopicFlow<WindowResult<K, S>>
@@ -200,7 +205,7 @@ impl<T: Send + 'static> TopicFlow<T> {
         K: Hash + Ord + Clone + Serialize + DeserializeOwned + Send + 'static,
         S: Serialize + DeserializeOwned + Send + 'static,
     {
-        WindowedTopicFlow::new(self, window, of).reduce(init, f)
+        WindowedTopicFlow::new(self, window, time_and_key).reduce(init, f)
     }
 }
 

@@ -119,7 +119,8 @@ impl FetchRequest {
     /// # Errors
     /// [`DecodeError`] if the bytes are not a request of this version.
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
-        Ok(Self::decode_with_view(bytes)?.0)
+        let (request, _) = Self::decode_with_view(bytes)?;
+        Ok(request)
     }
 
     pub(super) fn decode_with_view(bytes: &[u8]) -> Result<(Self, View), DecodeError> {

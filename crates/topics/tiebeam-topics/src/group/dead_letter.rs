@@ -97,7 +97,13 @@ pub(crate) async fn with_original_value(
         let group = reader(&letter).unwrap_or_default();
         let noted = topics.note_skipped_letter(stored_in, group, letter.offset).await;
         noted.map_err(|reason| TopicError::Unavailable(reason.into()))?;
-        tracing::warn!(topic, group, partition, %offset, "dead letter has no value and its record is deleted, skipping");
+        tracing::warn!(
+            topic,
+            group,
+            partition,
+            %offset,
+            "dead letter has no value and its record is deleted, skipping"
+        );
         return Ok(None);
     };
 

@@ -156,7 +156,11 @@ impl Work {
                     );
                 }
                 Err(error) => {
-                    tracing::warn!(queue = ?self.queue, error = error_chain(&error), "jobs can't be taken, trying again");
+                    tracing::warn!(
+                        queue = ?self.queue,
+                        error = error_chain(&error),
+                        "jobs can't be taken, trying again"
+                    );
                     // The loop ends in its next round if the worker is stopped.
                     let _ =
                         tiebeam_world::timeout(RETRY.delay(failures, tiebeam_world::random()), self.stopped()).await;
@@ -206,7 +210,13 @@ impl Work {
         };
 
         if let Err(error) = settled {
-            tracing::warn!(queue = ?self.queue, partition, %offset, error, "job was not settled, and may be delivered again");
+            tracing::warn!(
+                queue = ?self.queue,
+                partition,
+                %offset,
+                error,
+                "job was not settled, and may be delivered again"
+            );
         }
     }
 

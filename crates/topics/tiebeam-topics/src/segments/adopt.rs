@@ -53,7 +53,11 @@ impl Segments {
                 Ok(()) => writer.finish(&self.files).inspect_err(|_| drop(self.files.remove_segment(segment.id)))?,
                 Err(error) if is_shortage(&error) || error.kind() == io::ErrorKind::NotFound => return Err(error),
                 Err(error) => {
-                    tracing::info!(dir = %self.dir().display(), %error, "large batches are copied from the log, not linked");
+                    tracing::info!(
+                        dir = %self.dir().display(),
+                        %error,
+                        "large batches are copied from the log, not linked"
+                    );
                     return Ok(Err(NotAdopted::NoLinks));
                 }
             }

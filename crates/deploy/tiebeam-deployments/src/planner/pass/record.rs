@@ -143,9 +143,12 @@ impl Pass<'_> {
         let need = Resources::of(&self.record().target.spec);
         let suitability = self.placement(Which::Target).suitability;
         let mut lost = self.hosts.iter().enumerate().filter(|(_, host)| host.presence == Presence::Lost);
-        lost.any(|(index, host)| match host.profile_revision {
-            0 => self.tracked.instances.on(index) > 0,
-            _ => suitability.mismatch(index).is_none() && need.fits(host.capacity()),
+        lost.any(|(index, host)| {
+            if host.has_reported() {
+                suitability.mismatch(index).is_none() && need.fits(host.capacity())
+            } else {
+                self.tracked.instances.on(index) > 0
+            }
         })
     }
 

@@ -3,7 +3,8 @@
 //! A flow recognises its earlier work by counting records. Three events break that count, so it stores a checkpoint
 //! before it writes any later result:
 //!
-//! - The partition refuses a result. The next attempt can't check it again, since the topic's settings may have changed.
+//! - The partition refuses a result. The next attempt can't check it again, since the topic's settings may have
+//!   changed.
 //! - A function panics. The next attempt may have corrected code, which makes results of that record.
 //! - The cluster is recovered. The partition may have the results of records that the source has lost.
 

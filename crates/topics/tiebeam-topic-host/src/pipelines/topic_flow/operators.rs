@@ -106,32 +106,32 @@ where
 }
 
 /// Keeps a value for each key.
-pub(super) struct ByKey<T, K, S, Of, Init, F> {
+pub(super) struct ByKey<T, K, S, KeyOf, Init, F> {
     before: BoxOperator<T>,
-    of: Of,
+    key_of: KeyOf,
     init: Init,
     f: F,
     values: BTreeMap<K, S>,
 }
 
-impl<T, K, S, Of, Init, F> ByKey<T, K, S, Of, Init, F> {
-    pub(super) const fn new(before: BoxOperator<T>, of: Of, init: Init, f: F) -> Self {
-        Self { before, of, init, f, values: BTreeMap::new() }
+impl<T, K, S, KeyOf, Init, F> ByKey<T, K, S, KeyOf, Init, F> {
+    pub(super) const fn new(before: BoxOperator<T>, key_of: KeyOf, init: Init, f: F) -> Self {
+        Self { before, key_of, init, f, values: BTreeMap::new() }
     }
 }
 
-impl<T, K, S, Of, Init, F> Operator<(K, S)> for ByKey<T, K, S, Of, Init, F>
+impl<T, K, S, KeyOf, Init, F> Operator<(K, S)> for ByKey<T, K, S, KeyOf, Init, F>
 where
     K: Ord + Clone + Serialize + DeserializeOwned + Send,
     S: Clone + Serialize + DeserializeOwned + Send,
-    Of: Fn(&T) -> K + Send,
+    KeyOf: Fn(&T) -> K + Send,
     Init: Fn() -> S + Send,
     F: Fn(&mut S, T) + Send,
 {
     fn apply(&mut self, input: Input, late: &mut Late, emit: &mut dyn FnMut((K, S))) {
-        let Self { before, of, init, f, values } = self;
+        let Self { before, key_of, init, f, values } = self;
         before.apply(input, late, &mut |event| {
-            let key = of(&event);
+            let key = key_of(&event);
             let value = values.entry(key.clone()).or_insert_with(&*init);
             f(value, event);
             emit((key, value.clone()));
@@ -152,10 +152,10 @@ where
 }
 
 /// Keeps a value for each key and window until the window is complete.
-pub(super) struct Windowed<T, K, S, Of, Init, F> {
+pub(super) struct Windowed<T, K, S, TimeAndKey, Init, F> {
     pub(super) before: BoxOperator<T>,
     pub(super) window: Window,
-    pub(super) windows: Windows<T, K, S, Of, Init, F>,
+    pub(super) windows: Windows<T, K, S, TimeAndKey, Init, F>,
     pub(super) late_topic: Option<LateTopic<T>>,
 }
 
@@ -166,12 +166,12 @@ pub(super) struct LateTopic<T> {
     pub(super) record: Arc<dyn Fn(T) -> Record + Send + Sync>,
 }
 
-impl<T, K, S, Of, Init, F> Operator<WindowResult<K, S>> for Windowed<T, K, S, Of, Init, F>
+impl<T, K, S, TimeAndKey, Init, F> Operator<WindowResult<K, S>> for Windowed<T, K, S, TimeAndKey, Init, F>
 where
     T: Clone + Serialize + DeserializeOwned + Send,
     K: Hash + Ord + Clone + Serialize + DeserializeOwned + Send,
     S: Serialize + DeserializeOwned + Send,
-    Of: Fn(&T) -> (u64, K) + Send,
+    TimeAndKey: Fn(&T) -> (u64, K) + Send,
     Init: Fn() -> S + Send,
     F: Fn(&mut S, T) + Send,
 {

@@ -18,7 +18,7 @@ type TimeAndKey<T, K> = Arc<dyn Fn(&T) -> (u64, K) + Send + Sync>;
 pub struct WindowedTopicFlow<T, K> {
     flow: TopicFlow<T>,
     window: Window,
-    of: TimeAndKey<T, K>,
+    time_and_key: TimeAndKey<T, K>,
     late_topic: Option<LateTopic<T>>,
 }
 
@@ -27,8 +27,12 @@ where
     T: Clone + Serialize + DeserializeOwned + Send + 'static,
     K: Hash + Ord + Clone + Serialize + DeserializeOwned + Send + 'static,
 {
-    pub(super) fn new(flow: TopicFlow<T>, window: Window, of: impl Fn(&T) -> (u64, K) + Send + Sync + 'static) -> Self {
-        Self { flow, window, of: Arc::new(of), late_topic: None }
+    pub(super) fn new(
+        flow: TopicFlow<T>,
+        window: Window,
+        time_and_key: impl Fn(&T) -> (u64, K) + Send + Sync + 'static,
+    ) -> Self {
+        Self { flow, window, time_and_key: Arc::new(time_and_key), late_topic: None }
     }
 
     /// Writes each event whose windows are closed already to `topic`, exactly once, instead of dropping it. `record`
@@ -46,18 +50,18 @@ where
         init: impl Fn() -> S + Send + Sync + 'static,
         f: impl Fn(&mut S, T) + Send + Sync + 'static,
     ) -> TopicFlow<WindowResult<K, S>> {
-        let Self { mut flow, window, of, late_topic } = self;
+        let Self { mut flow, window, time_and_key, late_topic } = self;
         flow.plan.idle_time = flow.plan.idle_time.max(window.idle_time());
         flow.plan.late_topics.extend(late_topic.as_ref().map(|topic| Arc::clone(&topic.name)));
         let init = Arc::new(init);
         let f = Arc::new(f);
         flow.then(move |before| {
-            let of = Arc::clone(&of);
+            let time_and_key = Arc::clone(&time_and_key);
             let init = Arc::clone(&init);
             let f = Arc::clone(&f);
             let windows = Windows::new(
                 window,
-                move |event: &T| of(event),
+                move |event: &T| time_and_key(event),
                 move || init(),
                 move |value: &mut S, event: T| f(value, event),
             );
