@@ -2,8 +2,8 @@
 
 use maud::{Markup, html};
 use tiebeam_api::ClusterView;
-use tiebeam_dashboard::elements::{empty, grouped, topic_link};
-use tiebeam_dashboard::{Address, Context, Done, Fields, PageError, View};
+use tiebeam_dashboard::elements::{empty, grouped};
+use tiebeam_dashboard::{Address, Context, Done, Fields, PageError, View, link};
 use tiebeam_workflow::{InstanceDetails, InstanceFilter, Workflows};
 
 use super::{workflow, workflows};
@@ -80,7 +80,10 @@ fn topics(view: &ClusterView) -> Markup {
         @else {
             table.narrow {
                 thead { tr { th { "Topic" } th.n { "Records written" } } }
-                tbody { @for (topic, records) in topics { tr data-key=(topic) { td { (topic_link(topic)) } td.n { (grouped(records)) } } } }
+                tbody { @for (topic, records) in topics { tr data-key=(topic) {
+                    td { a href=(link("topic", &[("name", topic)])) { (topic) } }
+                    td.n { (grouped(records)) }
+                } } }
             }
         }
     }
