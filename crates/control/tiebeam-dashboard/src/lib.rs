@@ -56,7 +56,7 @@ pub use component::Component;
 pub use context::Context;
 pub use dashboard::Dashboard;
 pub use form::{Done, Fields};
-pub use overview::{Overview, RenderOverview};
+pub use overview::{GroupList, Overview, RenderOverview};
 pub use page::{Group, Page, Pages};
 pub use page_error::PageError;
 pub use view::View;

@@ -39,7 +39,7 @@ fn render(
         .part("work", totals(view, overviews))
         .part("charts", charts(history, overviews))
         .part("nodes", nodes(report, problems))
-        .part("groups", raft_groups::all(report))
+        .part("groups", raft_groups::all(report, overviews))
         .part("actions", step_down(view))
         .part("seen-by", html! { footer { "As node " (Nodes(view).name(view.seen_by)) " sees it." } })
 }

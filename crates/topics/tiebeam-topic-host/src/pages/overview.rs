@@ -1,13 +1,16 @@
 //! The totals and charts of topics on the first page.
 
 use maud::html;
-use tiebeam_api::ProblemKind;
-use tiebeam_dashboard::Overview;
+use tiebeam_api::{GroupHealth, ProblemKind};
 use tiebeam_dashboard::elements::{Tone, grouped, share_tile, size, tile};
 use tiebeam_dashboard::history::History;
 use tiebeam_dashboard::report::Report;
+use tiebeam_dashboard::{GroupList, Overview, link};
 
 use super::traffic::{self, is_hidden_topic};
+
+/// The list of partitions is the last, since the groups of other subsystems have names of the same form.
+const LIST_POSITION: u8 = u8::MAX;
 
 pub(super) fn render(report: &Report, history: &History) -> Overview {
     let groups = report.health.groups.iter();
@@ -27,7 +30,17 @@ pub(super) fn render(report: &Report, history: &History) -> Overview {
         (tile("size of topics", format!("{bound}{}", size(bytes)), Tone::Neutral, "topics"))
     };
     overview.charts = traffic::total_charts(history);
+    overview.raft_groups = Some(GroupList::new("topics", "Topics", LIST_POSITION, is_partition).linked(topic_page));
     overview
+}
+
+/// Goes by the name `TOPIC/NUMBER`, since a group's topic may be unknown.
+fn is_partition(group: &GroupHealth) -> bool {
+    group.name.contains('/')
+}
+
+fn topic_page(group: &GroupHealth) -> Option<String> {
+    Some(link("topic", &[("name", group.topic.as_deref()?)]))
 }
 
 #[cfg(test)]

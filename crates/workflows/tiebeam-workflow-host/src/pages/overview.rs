@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 
 use maud::html;
+use tiebeam_api::GroupHealth;
 use tiebeam_dashboard::chart::{self, Line};
 use tiebeam_dashboard::elements::{Tone, grouped, tile};
 use tiebeam_dashboard::history::History;
 use tiebeam_dashboard::report::Report;
 use tiebeam_dashboard::sample::{CLUSTER, Sample};
-use tiebeam_dashboard::{Overview, link};
+use tiebeam_dashboard::{GroupList, Overview, link};
 
 /// The counter of started instances.
 const STARTED: &str = "started_workflows";
@@ -46,5 +47,11 @@ pub(super) fn render(report: &Report, history: &History) -> Overview {
     let mut overview = Overview::default();
     overview.section = Some(("Workflows", tiles));
     overview.charts = chart::draw("New workflows", &[Line::through("per second", Tone::Busy, history.points(RATE))]);
+    overview.raft_groups = Some(GroupList::new("workflows", "Workflows", 0, holds_workflows));
     overview
+}
+
+/// A topic may be called `workflow` too.
+fn holds_workflows(group: &GroupHealth) -> bool {
+    group.topic.is_none() && matches!(group.name.rsplit_once('/'), Some(("workflow", _)))
 }
