@@ -153,10 +153,11 @@ impl Dashboard {
             async move { dashboard.parts(&context, &address).await }
         };
 
+        let build = self.pages.assets().build.clone();
         let events = self.live.watch(&name, render).map(move |parts| {
             let _permit = &permit;
             let parts: Vec<_> = parts.iter().map(|Part { id, html }| json!({ "id": id, "html": &**html })).collect();
-            let message = json!({ "build": *frame::BUILD, "parts": parts });
+            let message = json!({ "build": build, "parts": parts });
             // JSON, since events can't have carriage returns and data may.
             Ok::<_, Infallible>(Event::default().event("parts").data(message.to_string()))
         });
@@ -179,7 +180,7 @@ async fn show(
         Ok(view) => {
             let visitor = sign_in::visitor(&caller, context.server.has_accounts());
             let role = caller.role().map_or("none", AccessRole::as_str);
-            (frame::headers(), frame::document(pages, &address, &view, notice, &visitor, role)).into_response()
+            (frame::headers(pages), frame::document(pages, &address, &view, notice, &visitor, role)).into_response()
         }
         Err(error) => error_page(pages, error.status(), &error.to_string()),
     }

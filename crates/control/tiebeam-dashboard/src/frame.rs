@@ -1,21 +1,14 @@
 //! What all pages have in common: navigation, the state of the node, style and script.
 
-use std::sync::LazyLock;
-
 use axum::http::{HeaderName, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
 use maud::{DOCTYPE, Markup, PreEscaped, html};
-use sha2::{Digest, Sha256};
 
 use crate::address::{Address, link};
+use crate::assets::STYLE;
 use crate::elements::copy_button;
 use crate::page::{Entry, Pages};
 use crate::view::View;
-
-const STYLE: &str = include_str!("dashboard.css");
-const SCRIPT: &str = include_str!("dashboard.js");
 
 /// The part with the warnings of operations. Each page has room for it, since it may come with an update.
 pub(crate) const WARNINGS: &str = "api-warnings";
@@ -25,26 +18,10 @@ const ICON: &str = "data:image/svg+xml,%3Csvg xmlns='http:%2F%2Fwww.w3.org%2F200
                     width='16' height='16' rx='3' fill='%232563a8'%2F%3E%3Cpath d='M3 5h10M8 5v7' stroke='white' \
                     stroke-width='2'%2F%3E%3C%2Fsvg%3E";
 
-/// The version of style and script. An open page reloads itself when its node serves another version.
-pub(crate) static BUILD: LazyLock<String> = LazyLock::new(|| hash(&[STYLE, SCRIPT].concat())[..12].to_owned());
-
-/// The content security policy. It allows only this style and this script, so that injected markup has no effect.
-static POLICY: LazyLock<String> = LazyLock::new(|| {
-    format!(
-        "default-src 'none'; style-src 'sha256-{}'; script-src 'sha256-{}'; connect-src 'self'; img-src data:; \
-         form-action 'self'; base-uri 'none'; frame-ancestors 'none'",
-        hash(STYLE),
-        hash(SCRIPT)
-    )
-});
-
-fn hash(text: &str) -> String {
-    STANDARD.encode(Sha256::digest(text))
-}
-
 /// Headers of all pages. Pages have forms that change the cluster, so no other page may frame them.
-pub(crate) fn headers() -> [(HeaderName, HeaderValue); 6] {
-    let policy = HeaderValue::from_str(&POLICY).unwrap_or(HeaderValue::from_static("default-src 'none'"));
+pub(crate) fn headers(pages: &Pages) -> [(HeaderName, HeaderValue); 6] {
+    let policy =
+        HeaderValue::from_str(&pages.assets().policy).unwrap_or(HeaderValue::from_static("default-src 'none'"));
     [
         (header::CONTENT_SECURITY_POLICY, policy),
         (header::X_FRAME_OPTIONS, HeaderValue::from_static("DENY")),
@@ -68,6 +45,7 @@ pub(crate) fn document(
     role: &str,
 ) -> Markup {
     let entries = pages.navigation();
+    let assets = pages.assets();
     html! {
         (DOCTYPE)
         html lang="en" {
@@ -77,10 +55,10 @@ pub(crate) fn document(
                 title { (view.title) " – Tiebeam" }
                 link rel="icon" href=(ICON);
                 // Modules run when the page is complete.
-                script type="module" { (PreEscaped(SCRIPT)) }
+                script type="module" { (PreEscaped(&assets.script)) }
                 style { (PreEscaped(STYLE)) }
             }
-            body data-build=(*BUILD) data-role=(role) data-live=[view.is_live.then(|| address.to_string())] {
+            body data-build=(assets.build) data-role=(role) data-live=[view.is_live.then(|| address.to_string())] {
                 a.skip href="#main" { "Skip to content" }
                 header {
                     a.brand href="./" { "Tiebeam" }
@@ -105,7 +83,7 @@ pub(crate) fn document(
 
 /// Answers a request that can't be served with a page that doesn't know the user.
 pub(crate) fn refusal(pages: &Pages, status: StatusCode, address: &Address, view: &View) -> Response {
-    (status, headers(), document(pages, address, view, None, &html! {}, "")).into_response()
+    (status, headers(pages), document(pages, address, view, None, &html! {}, "")).into_response()
 }
 
 fn navigation(entries: &[Entry], section: &str) -> Markup {
@@ -147,6 +125,7 @@ mod tests {
     use tiebeam_admin::Access;
 
     use super::*;
+    use crate::assets::hash;
     use crate::page::{Group, Page};
     use crate::pages;
 
@@ -172,12 +151,16 @@ mod tests {
     /// Fails if style or script contain their own closing tag, since their hashes would no longer match.
     #[test]
     fn policy_hashes_match_style_and_script() {
-        let page = page(&View::new("", "Cluster"));
-        for (element, tag, text) in [("style", "<style>", STYLE), ("script", "<script type=\"module\">", SCRIPT)] {
+        let pages = pages::base().merge(Pages::default().with_script("flyKites();"));
+        let page = document(&pages, &Address::default(), &View::new("", "Cluster"), None, &html! {}, "").into_string();
+        let assets = pages.assets();
+        let script = assets.script.as_str();
+        assert!(script.ends_with("flyKites();"), "{script}");
+        for (element, tag, text) in [("style", "<style>", STYLE), ("script", "<script type=\"module\">", script)] {
             let (_, rest) = page.split_once(tag).expect("the element is there");
             let (content, _) = rest.split_once(&format!("</{element}>")).expect("the element ends");
             assert_eq!(content, text);
-            assert!(POLICY.contains(&format!("{element}-src 'sha256-{}'", hash(content))));
+            assert!(assets.policy.contains(&format!("{element}-src 'sha256-{}'", hash(content))));
         }
         assert!(!page.contains(" style="), "inline styles are refused by the policy");
     }

@@ -26,6 +26,7 @@
 
 mod actions;
 mod address;
+mod assets;
 pub mod chart;
 mod component;
 mod context;

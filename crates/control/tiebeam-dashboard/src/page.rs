@@ -1,12 +1,13 @@
 //! Declares pages: their names, who may use them, their forms and their entries in the navigation.
 
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use futures::future::BoxFuture;
 use tiebeam_admin::Access;
 
 use crate::address::Address;
+use crate::assets::Assets;
 use crate::component::Component;
 use crate::context::Context;
 use crate::form::{Done, Fields};
@@ -127,6 +128,9 @@ pub struct Pages {
     notices: Vec<(&'static str, &'static str)>,
     pub(crate) recorders: Vec<Recorder>,
     pub(crate) overviews: Vec<RenderOverview>,
+    scripts: Vec<&'static str>,
+    /// Made of `scripts` at its first use.
+    assets: OnceLock<Assets>,
 }
 
 impl FromIterator<Page> for Pages {
@@ -157,13 +161,20 @@ impl Pages {
         self
     }
 
+    /// Appends JavaScript to the script of all pages, with which it shares one scope.
+    #[must_use]
+    pub fn with_script(mut self, script: &'static str) -> Self {
+        self.scripts.push(script);
+        Self { assets: OnceLock::new(), ..self }
+    }
+
     /// Adds other pages after these.
     #[must_use]
     pub fn merge(mut self, other: Self) -> Self {
         self.pages.extend(other.pages);
         self.recorders.extend(other.recorders);
         self.overviews.extend(other.overviews);
-        self.with_notices(&other.notices)
+        other.scripts.into_iter().fold(self, Self::with_script).with_notices(&other.notices)
     }
 
     /// Panics unless each page needs a viewer and each form an operator. For tests.
@@ -175,6 +186,10 @@ impl Pages {
                 assert_eq!(access, Access::OPERATOR, "{}", page.name);
             }
         }
+    }
+
+    pub(crate) fn assets(&self) -> &Assets {
+        self.assets.get_or_init(|| Assets::new(&self.scripts))
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = &Page> {

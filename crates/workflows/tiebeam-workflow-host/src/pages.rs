@@ -85,4 +85,5 @@ pub(crate) fn pages(client: &Workflows, analytics: &Analytics, system: &System) 
     .with_notices(NOTICES)
     .with_recorder(overview::record)
     .with_overview(overview::render)
+    .with_script(include_str!("pages/replay.js"))
 }
