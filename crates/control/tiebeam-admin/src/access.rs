@@ -15,6 +15,7 @@
 mod audit;
 mod caller;
 mod calls;
+pub(crate) mod limited;
 mod origin;
 mod revocable;
 mod rules;

@@ -4,10 +4,12 @@ use axum::Json;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use serde_json::json;
-use tiebeam_admin::{Problem, SubjectRefused};
+use tiebeam_admin::Problem;
 use tiebeam_kv::KvError;
 use tiebeam_schemas::UnknownCompatibility;
 use tiebeam_world::error_chain;
+
+use crate::rights::SubjectRefused;
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Error {

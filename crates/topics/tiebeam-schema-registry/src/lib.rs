@@ -22,6 +22,7 @@ mod page;
 mod provider;
 mod registry;
 mod rest;
+mod rights;
 mod scope;
 mod stored;
 mod unsupported;

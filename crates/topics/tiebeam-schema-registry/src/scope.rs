@@ -7,12 +7,12 @@ use std::sync::OnceLock;
 
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
-use tiebeam_admin::SubjectRights;
 
 use crate::cache::REFERENCES_MAX;
 use crate::error::Error;
 use crate::import::{Imported, import};
 use crate::registry::{Draft, NewSchema, Registry};
+use crate::rights::SubjectRights;
 use crate::stored::{Reference, Version};
 
 /// The registry as the sender of one request sees it.
