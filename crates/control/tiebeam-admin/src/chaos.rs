@@ -1,4 +1,4 @@
-//! Starts and stops chaos mode for the whole cluster, and counts the outcomes of workflows meanwhile.
+//! Starts and stops chaos mode for the whole cluster, and reports how the cluster's work ends meanwhile.
 
 use tiebeam_api::operations::{GetChaos, StartChaos, StopChaos};
 use tiebeam_api::{ChaosLevel, ChaosNodeView, ChaosRun, ChaosView, MemberView};
@@ -34,9 +34,9 @@ pub enum ChaosError {
     /// The key store gave no answer.
     #[error("setting tiebeam/chaos can't be read or written: {0}")]
     Settings(#[from] SettingsError),
-    /// The workflows gave no answer.
-    #[error("workflows can't be counted: {0}")]
-    Workflows(Problem),
+    /// The subsystem that counts the outcomes gave no answer.
+    #[error("{0}")]
+    Outcomes(Problem),
 }
 
 impl From<ChaosError> for Problem {
@@ -44,7 +44,7 @@ impl From<ChaosError> for Problem {
         match error {
             ChaosError::NotAllowed => Self::conflict(error),
             ChaosError::Duration(_) => Self::invalid(error),
-            ChaosError::Settings(_) | ChaosError::Workflows(_) => Self::unavailable(error),
+            ChaosError::Settings(_) | ChaosError::Outcomes(_) => Self::unavailable(error),
         }
     }
 }
@@ -126,7 +126,7 @@ fn view_of(nodes: Vec<ChaosNodeView>, run: Option<ChaosRun>, counts: &Outcomes, 
 
 async fn outcomes(shared: &ServerState) -> Result<Outcomes, ChaosError> {
     match &shared.0.chaos_outcomes {
-        Some(count) => count().await.map_err(ChaosError::Workflows),
+        Some(count) => count().await.map_err(ChaosError::Outcomes),
         None => Ok(Outcomes::default()),
     }
 }

@@ -4,7 +4,9 @@ use std::fmt;
 use std::sync::{Arc, OnceLock};
 
 use futures::future::BoxFuture;
+use maud::Markup;
 use tiebeam_admin::Access;
+use tiebeam_api::ChaosView;
 
 use crate::address::Address;
 use crate::assets::Assets;
@@ -121,6 +123,13 @@ impl Page {
     }
 }
 
+/// A subsystem's part of the page of chaos mode.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ChaosPart {
+    pub(crate) id: &'static str,
+    pub(crate) render: fn(&ChaosView) -> Markup,
+}
+
 /// Some pages, such as those of a subsystem. The default has none.
 #[derive(Clone, Debug, Default)]
 pub struct Pages {
@@ -128,6 +137,7 @@ pub struct Pages {
     notices: Vec<(&'static str, &'static str)>,
     pub(crate) recorders: Vec<Recorder>,
     pub(crate) overviews: Vec<RenderOverview>,
+    pub(crate) chaos_parts: Vec<ChaosPart>,
     scripts: Vec<&'static str>,
     /// Made of `scripts` at its first use.
     assets: OnceLock<Assets>,
@@ -161,6 +171,13 @@ impl Pages {
         self
     }
 
+    /// Adds the part `id` to the page of chaos mode, to show the effects of its faults.
+    #[must_use]
+    pub fn with_chaos_part(mut self, id: &'static str, render: fn(&ChaosView) -> Markup) -> Self {
+        self.chaos_parts.push(ChaosPart { id, render });
+        self
+    }
+
     /// Appends JavaScript to the script of all pages, with which it shares one scope.
     #[must_use]
     pub fn with_script(mut self, script: &'static str) -> Self {
@@ -174,6 +191,7 @@ impl Pages {
         self.pages.extend(other.pages);
         self.recorders.extend(other.recorders);
         self.overviews.extend(other.overviews);
+        self.chaos_parts.extend(other.chaos_parts);
         other.scripts.into_iter().fold(self, Self::with_script).with_notices(&other.notices)
     }
 

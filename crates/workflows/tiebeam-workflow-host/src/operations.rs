@@ -24,6 +24,7 @@ pub(crate) fn operations(workflows: &Workflows) -> Operations {
 
 /// Counts the instances by which chaos mode shows the effect of its faults.
 async fn count_outcomes(workflows: Workflows) -> Result<Outcomes, Problem> {
-    let counts = workflows.counts().await.map_err(Problem::unavailable)?;
+    let counts = workflows.counts().await;
+    let counts = counts.map_err(|error| Problem::unavailable(format!("workflows can't be counted: {error}")))?;
     Ok(Outcomes::new(counts.running, counts.completed, counts.compensated + counts.failed))
 }

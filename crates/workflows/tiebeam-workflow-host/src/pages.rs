@@ -1,6 +1,7 @@
 //! The pages of workflows in the dashboard.
 
 mod analytics;
+mod chaos;
 mod dead_letters;
 mod definition;
 mod definitions;
@@ -85,5 +86,6 @@ pub(crate) fn pages(client: &Workflows, analytics: &Analytics, system: &System) 
     .with_notices(NOTICES)
     .with_recorder(overview::record)
     .with_overview(overview::render)
+    .with_chaos_part("workflows", chaos::outcomes)
     .with_script(include_str!("pages/replay.js"))
 }

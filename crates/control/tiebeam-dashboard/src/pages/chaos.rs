@@ -1,4 +1,4 @@
-//! Chaos mode: the faults that it injects, and how workflows end meanwhile.
+//! Chaos mode: the faults that it injects, and what subsystems show of their effects.
 
 use maud::{Markup, html};
 use tiebeam_admin::chaos::{self, ChaosError};
@@ -6,8 +6,9 @@ use tiebeam_api::{ChaosCounts, ChaosLevel, ChaosRun, ChaosView};
 
 use crate::address::{Address, link};
 use crate::context::Context;
-use crate::elements::{Tone, count, grouped, state, tile, time, unknown};
+use crate::elements::{Tone, count, state, time, unknown};
 use crate::form::{Done, Fields};
+use crate::page::ChaosPart;
 use crate::page_error::PageError;
 use crate::view::View;
 
@@ -15,16 +16,16 @@ use crate::view::View;
 const MINUTES: [u32; 4] = [1, 2, 10, 60];
 
 pub(super) async fn view(context: &Context) -> Result<View, PageError> {
-    Ok(render(&chaos::view(&context.server).await.map_err(page_error)?))
+    Ok(render(&chaos::view(&context.server).await.map_err(page_error)?, &context.pages.chaos_parts))
 }
 
-fn render(view: &ChaosView) -> View {
+fn render(view: &ChaosView, parts: &[ChaosPart]) -> View {
     let is_allowed = view.nodes.iter().any(|node| node.faults.is_some());
-    View::new("chaos", "Chaos mode")
-        .part("state", facts(view, is_allowed))
-        .part("workflows", workflows(view))
-        .part("actions", actions(view, is_allowed))
-        .part("nodes", nodes(view))
+    let mut page = View::new("chaos", "Chaos mode").part("state", facts(view, is_allowed));
+    for part in parts {
+        page = page.part(part.id, (part.render)(view));
+    }
+    page.part("actions", actions(view, is_allowed)).part("nodes", nodes(view))
 }
 
 fn facts(view: &ChaosView, is_allowed: bool) -> Markup {
@@ -46,23 +47,6 @@ fn seconds(level: ChaosLevel) -> String {
     match level.interval_ms() / 1000 {
         1 => "second".to_owned(),
         seconds => format!("{seconds} seconds"),
-    }
-}
-
-fn workflows(view: &ChaosView) -> Markup {
-    let Some(run) = view.run else { return html! {} };
-    let rate = view.success_rate.map_or_else(|| "–".to_owned(), |rate| format!("{rate} %"));
-    let tone = if view.completed == view.ended { Tone::Neutral } else { Tone::Bad };
-    html! {
-        h2 { "Workflows since " (time(run.started_ms)) }
-        ul.tiles aria-label="Workflows" {
-            (tile("success rate", rate, tone, "analytics"))
-            (tile("ended", grouped(view.ended), Tone::Neutral, "workflows"))
-            (tile("completed", grouped(view.completed), Tone::Neutral, "workflows?status=completed"))
-            (tile("failed", grouped(view.ended - view.completed), tone, "workflows?status=failed"))
-            (tile("running", grouped(view.running), Tone::Neutral, "workflows?status=running"))
-        }
-        p.soft { "No workflows running? " a href="demo" { "Start some workflows" } "." }
     }
 }
 
@@ -127,7 +111,7 @@ fn page_error(error: ChaosError) -> PageError {
     match error {
         ChaosError::NotAllowed => PageError::Conflict(error.to_string()),
         ChaosError::Duration(_) => PageError::Invalid(error.to_string()),
-        ChaosError::Settings(_) | ChaosError::Workflows(_) => PageError::Unavailable(error.to_string()),
+        ChaosError::Settings(_) | ChaosError::Outcomes(_) => PageError::Unavailable(error.to_string()),
     }
 }
 
@@ -155,7 +139,8 @@ mod tests {
             success_rate: Some(100.0),
             running: 2,
         };
-        render(&view).parts.iter().map(|part| &*part.html).collect()
+        let rate = ChaosPart { id: "rate", render: |view| html! { (view.success_rate.unwrap_or_default()) " %" } };
+        render(&view, &[rate]).parts.iter().map(|part| &*part.html).collect()
     }
 
     /// Fails if chaos mode is offered where nothing would happen, or if nobody can stop it.
