@@ -97,6 +97,7 @@ impl GroupConfig {
     pub(crate) fn raft(&self, group: GroupId) -> Result<Arc<openraft::Config>, openraft::ConfigError> {
         let ms = |d: Duration| u64::try_from(d.as_millis()).unwrap_or(u64::MAX);
         let (election_timeout_min, election_timeout_max) = self.election_timeout;
+
         let config = openraft::Config {
             cluster_name: group.to_string(),
             // A heartbeat times out after this time, and a leader without answers serves nothing. So it is as long as a
