@@ -118,6 +118,8 @@ pub(crate) async fn remove_unused(host: Arc<Host>) {
     }
 }
 
+/// Downloads and unpacks an archive for the instance's version, unless that is unpacked already. Unpacking removes the
+/// archive's copies that no instance uses.
 async fn provide(instance: &Instance, sha256: &str) -> io::Result<Files> {
     if !Manifest::is_hash(sha256) {
         return Err(io::Error::other("files.sha256 is no hash"));

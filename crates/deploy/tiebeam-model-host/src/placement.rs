@@ -36,6 +36,7 @@ pub(crate) struct Plan {
     pub(crate) unload: Vec<(NodeId, String)>,
 }
 
+/// Decides which replicas of a model stay, and which nodes load or unload one.
 pub(crate) fn plan(declaration: &Declaration, purpose: Purpose, reports: &[(NodeId, Report)]) -> Plan {
     let Declaration { spec, build, .. } = declaration;
     let mut plan = Plan::default();
@@ -200,6 +201,8 @@ enum Obstacle {
     PinnedModels { needed: Memory, budget: Memory, left: Memory },
 }
 
+/// Returns the room that the node of `report` has for a new replica, if need be by evicting those that have been idle
+/// longest; or why it can't take one.
 fn room(declaration: &Declaration, purpose: Purpose, report: &Report) -> Result<Room, Obstacle> {
     let Declaration { spec, build, .. } = declaration;
     if report.is_drained {

@@ -228,6 +228,8 @@ impl<T: Clone> Queue<T> {
         if is_known { self.speed.best(entry.cost_due()) } else { Duration::ZERO }
     }
 
+    /// Decides what the engine does next. Requests of the fast path come first, and a batch that isn't full waits for
+    /// more only while its first request stays in time.
     pub(crate) fn step(&mut self, now: Instant) -> Step<T> {
         if self.running.len() >= self.limits.concurrency {
             return self.preempt();

@@ -80,6 +80,7 @@ impl Model {
         Ok(vectors)
     }
 
+    /// Runs the tokens of `texts` as one batch, padded to the longest, and returns a vector for each text.
     fn run(&mut self, head: Head, texts: &[&[u32]]) -> Result<Vec<Vec<f32>>, OnnxError> {
         let length = texts.iter().map(|text| text.len()).max().unwrap_or(0);
         let tensor = |name: &str| {

@@ -88,6 +88,8 @@ async fn reconcile(cluster: &TiebeamCluster, context: &Context) -> Result<Durati
     result
 }
 
+/// Takes the next steps towards the cluster's spec, and returns the time until the next run. Decisions are saved before
+/// any object is applied.
 async fn advance(run: &mut Run<'_>) -> Result<Duration> {
     let (credentials, is_authority_settled) = run.credentials().await?;
     let (pods, nodes) = run.decide(credentials.revision()).await?;

@@ -79,6 +79,7 @@ async fn run_kind<K: Declared>(context: &Arc<Context>) {
     Box::pin(controller::run(controller, context, reconcile)).await;
 }
 
+/// Corrects or removes the object that `resource` declares, and returns the time until the next check.
 async fn reconcile<K: Declared>(resource: &K, all: &Store<K>, context: &Context) -> Result<Duration> {
     let namespace = resource.namespace().unwrap_or_default();
     let (cluster, _) = resource.target();

@@ -140,6 +140,8 @@ impl<'a> Leader<'a> {
         }
     }
 
+    /// Gives the waiting events to the planner, stores its changes, and only then answers questions. It first confirms
+    /// that this node still leads if somebody asks.
     async fn round(&mut self) -> Result<(), RoundError> {
         if self.meta.leader() != Some(self.context.cluster.node()) {
             return Err(RoundError::Deposed(None));

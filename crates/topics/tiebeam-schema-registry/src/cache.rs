@@ -219,6 +219,8 @@ impl SchemaCache {
         Ok(start..end)
     }
 
+    /// Converts each of `data` to JSON; `None` if it has no known schema or doesn't fit it. The result ends early once
+    /// it has [`CONVERTED_BYTES_MAX`].
     async fn convert(&self, data: Vec<Option<Bytes>>) -> Result<Vec<Option<Bytes>>, Error> {
         let ids: BTreeSet<_> = data.iter().flatten().filter_map(|data| schema_id(data).ok()).collect();
 

@@ -129,6 +129,8 @@ impl Upgrader {
         (crashes - before) as f64 / now().since(*since).max(SAMPLE_INTERVAL).as_secs_f64()
     }
 
+    /// Upgrades the canary's share of the actors and then all, and fails as soon as they crash too often. A version
+    /// without a canary, or the running one, gets no trial.
     async fn try_version(&mut self, version: &Arc<Assigned>) -> Result<Arc<Release>, UpgradeFailed> {
         let usual_rate = self.usual_rate();
         let is_running = version.version_id() == self.instance.running().version_id();

@@ -157,6 +157,8 @@ impl<'a> Pass<'a> {
         self.change_count();
     }
 
+    /// Notes when the next pass is due, how many instances are desired, and whether they may move for balance. `count`
+    /// is `None` for one instance on each node.
     fn schedule(&mut self, count: Option<u32>) {
         let instances = &self.tracked.instances;
         let is_moving =

@@ -181,6 +181,7 @@ impl Connections {
         }
     }
 
+    /// Closes or cuts the connections that have timed out, and lists those that may make way for new ones.
     fn tick(&self) {
         let mut open = self.limit.lock();
         let keep_alive = open.eviction.keep_alive;

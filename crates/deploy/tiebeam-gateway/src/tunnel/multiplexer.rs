@@ -120,6 +120,8 @@ impl Tunnels {
         None
     }
 
+    /// Returns the multiplexer of the connection to `peer`, and starts it at the first call. Of two that are made at
+    /// the same time, only one runs.
     fn multiplexer(&self, peer: &Peer) -> Arc<Multiplexer> {
         let id = peer.connection_id();
         let known = lock(&self.by_connection).get(&id).cloned();

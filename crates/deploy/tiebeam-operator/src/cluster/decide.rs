@@ -135,6 +135,8 @@ impl Run<'_> {
         }
     }
 
+    /// Resizes the cores and each pool in the state. Returns what is pending for each pool; `None` stands for the
+    /// cores.
     fn resize(&mut self, pods: &Pods) -> Vec<(Option<String>, Pending)> {
         let spec = &self.cluster.spec;
         let cores = locations(spec.cores.replicas, &spec.cores.zones, Some(&spec.cores.storage));

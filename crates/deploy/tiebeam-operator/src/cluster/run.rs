@@ -111,6 +111,8 @@ impl<'a> Run<'a> {
     }
 }
 
+/// Reads the state from the cluster's `ConfigMap`, or begins an empty one for a new cluster. Fails if it is missing
+/// although the cluster has data.
 fn stored_state(observed: &Observed, cluster: &str, uid: &str) -> Result<State> {
     let name = format!("{cluster}-state");
     let unusable =

@@ -19,6 +19,7 @@ impl ClassicGroup {
         }
     }
 
+    /// Handles a join. An error is the refusal that `ticket` is to get at once.
     fn try_join(&mut self, now: Instant, ticket: Ticket, mut join: Join) -> Result<(), Answer> {
         let refuse = |code| Err(Answer::JoinRefused(code, String::new()));
         if join.protocols.is_empty() || !self.has_common_protocol(&join) {

@@ -140,6 +140,8 @@ impl HostedGroup {
         result
     }
 
+    /// Updates the count of bytes, sends the answers that the group has ready, and wakes the coordinator if the group
+    /// has an earlier deadline.
     fn after_change(&self, state: &mut State) {
         if state.group.take_change() {
             tracing::debug!(

@@ -78,6 +78,7 @@ impl Broker {
         Ok(())
     }
 
+    /// Marks a group as idle, or expires it if its offsets have stayed as at `mark` for their retention.
     async fn sweep_group(
         &self,
         name: &str,

@@ -92,6 +92,7 @@ impl Broker {
         Ok(PendingOffset { member, offset, leader_epoch: asked.committed_leader_epoch.try_into().ok(), metadata })
     }
 
+    /// Stages the offsets for the commit of a transaction. Returns a result for each of `asked`, in their order.
     async fn stage_offsets(
         &self,
         id: &str,

@@ -46,6 +46,8 @@ pub(super) fn children(value: &Value) -> impl Iterator<Item = &Value> {
 }
 
 impl<'a> Chains<'a> {
+    /// Returns the length of the longest chain of subschemas from `value` that apply to the same value. The search
+    /// stops beyond [`CHAIN_MAX`].
     fn length(&mut self, value: &'a Value, document: &'a Value, depth: usize) -> usize {
         if depth > CHAIN_MAX {
             return depth;

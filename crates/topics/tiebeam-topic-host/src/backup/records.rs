@@ -126,6 +126,8 @@ impl<'a> RecordCopy<'a> {
         self.copy_before(contents.end, contents).await.map(drop)
     }
 
+    /// Copies the batches up to `end`, and returns whether deletion or compaction has taken records among them. Fails
+    /// after [`STALL_MAX`] without progress.
     async fn copy_before(&mut self, end: Offset, contents: &Contents) -> Result<Missed, BackupError> {
         let mut missed = Missed::Nothing;
         let mut progress = tiebeam_world::now();

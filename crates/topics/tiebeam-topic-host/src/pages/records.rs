@@ -126,7 +126,7 @@ pub(super) fn render(address: &Address, Records { page, left_out }: &Records) ->
     let is_single = address.get("one").is_some();
     // Only a list that begins at an offset has a pager. An empty value removes a parameter from a link.
     let newest = address.get("from").map(|_| address.with(&[("from", ""), ("one", "")]));
-    let following = |next: &dyn ToString| address.get("from").map(|_| address.with(&[("from", &next.to_string())]));
+    let following = |next: &Cursor| address.get("from").map(|_| address.with(&[("from", &next.to_string())]));
 
     html! {
         h2 #records-title { @if is_single { "Record" } @else if address.get("from").is_none() { "Newest records" } @else { "Records" } }

@@ -272,6 +272,7 @@ impl FetchClient {
         })
     }
 
+    /// Asks the replicas in turn, each up to twice, beginning with the last one used or else the leader.
     async fn fetch_from(&mut self, offset: Offset, wait: Duration) -> Result<Vec<EncodedBatch>, FetchFailed> {
         let wait = wait.min(FETCH_WAIT_MAX);
         let replicas = self.client.replicas(&self.route);

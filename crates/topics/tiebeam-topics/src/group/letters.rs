@@ -117,6 +117,8 @@ impl DeadLetters {
         })
     }
 
+    /// Publishes a dead letter, and creates its topic or raises the topic's limit if need be. A letter that is still
+    /// too large loses its value and the user's headers, and then its key.
     async fn try_publish(&self, origin: &str, failed: &Delivery, error: &str) -> Result<Position, PublishError> {
         let version = self.topics.cluster_version(VERSION_TIMEOUT).await;
         let version = version.map_err(|reason| TopicError::Unavailable(reason.into()))?;

@@ -220,6 +220,7 @@ impl Work {
         }
     }
 
+    /// Runs the handler, and returns how the job is to be settled. A panic or a timeout counts as a failure.
     async fn call(self: &Arc<Self>, job: Job, slot: Slot) -> Result<Settlement, QueueError> {
         let WorkOptions { delays, handler_timeout, .. } = &self.options;
         let delay = delays.get((job.deliveries as usize).saturating_sub(1)).or_else(|| delays.last()).copied();
