@@ -35,7 +35,7 @@ impl Subsystem for BindingHost {
 async fn get(host: BindingHost, call: Call, _: GetBindings) -> Result<Bindings, Problem> {
     let entry = host.context.store(&BINDINGS).read(ENTRIES).await?;
     let mut all = decode(&entry)?.readable;
-    if call.caller().role() < Some(AccessRole::Administrator) {
+    if call.caller().role().is_none_or(|role| role < AccessRole::Administrator) {
         hide_keys(&mut all);
     }
     Ok(all)

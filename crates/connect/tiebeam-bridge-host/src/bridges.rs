@@ -18,7 +18,7 @@ use tiebeam_world::error_chain;
 
 use crate::peers::{self, Checked};
 use crate::runner::Runner;
-use crate::stored::{self, BRIDGES, StoredBridge, ends, mark_key, owner_key};
+use crate::stored::{self, BRIDGES, StoredBridge, local_end, mark_key, owner_key, remote_end};
 
 /// How long a change waits until a former version has stopped. A bridge drains or loses its lease in less time.
 const STOP_TIMEOUT: Duration = Duration::from_secs(20);
@@ -160,7 +160,7 @@ impl Bridges {
     /// Refuses the usual mistakes now, since a bridge would only retry them. Returns the description of the other side.
     async fn check(&self, spec: &BridgeSpec) -> Result<String, Problem> {
         let Checked { remote, secrets } = self.check_spec(spec).await?;
-        if let Some(topic) = stored::topic(ends(spec).0) {
+        if let Some(topic) = stored::topic(local_end(spec)) {
             self.0.topics.find_latest(topic).await.map_err(topic_problem)?;
         }
         self.0.read_secrets(secrets).await.map_err(|error| invalid(error.0))?;
@@ -175,7 +175,7 @@ impl Bridges {
             check_writable(topic).map_err(|error| invalid(format!("to.topic: {error}")))?;
         }
 
-        if let Some(topic) = stored::topic(ends(spec).0) {
+        if let Some(topic) = stored::topic(local_end(spec)) {
             if is_internal(topic) {
                 return Err(invalid(format!("the topic {topic} belongs to the cluster")));
             }
@@ -211,7 +211,7 @@ impl Bridges {
     async fn ask_connector(&self, spec: &BridgeSpec) -> Result<Checked, Problem> {
         let cluster = &self.0.context.cluster;
         let connectors = &self.0.local.connectors;
-        let kind = ends(spec).1.kind();
+        let kind = remote_end(spec).kind();
         if connectors.contains(kind) {
             let bridge = connectors.prepare(spec).map_err(|error| invalid(error.0))?;
             return Ok(Checked { remote: bridge.remote(), secrets: bridge.secrets() });
@@ -299,13 +299,13 @@ fn invalid(reason: String) -> Problem {
 
 /// Returns the operation that lets a bridge run.
 fn put_mark(spec: &BridgeSpec) -> Op {
-    Op::put(mark_key(&spec.name), ends(spec).1.kind().to_owned())
+    Op::put(mark_key(&spec.name), remote_end(spec).kind().to_owned())
 }
 
 /// Refuses a change after which the bridge's position would mean something else. The pattern of sources may change.
 pub(crate) fn check_change(former: &BridgeSpec, spec: &BridgeSpec) -> Result<(), Problem> {
     let kinds = |spec: &BridgeSpec| (spec.from.kind().to_owned(), spec.to.kind().to_owned(), spec.start);
-    if kinds(former) == kinds(spec) && (spec.from.kind() == "topics" || ends(former).0 == ends(spec).0) {
+    if kinds(former) == kinds(spec) && (spec.from.kind() == "topics" || local_end(former) == local_end(spec)) {
         return Ok(());
     }
     let name = &spec.name;

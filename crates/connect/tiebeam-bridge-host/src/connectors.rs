@@ -7,7 +7,7 @@ use tiebeam_api::SECRETS_PREFIX;
 use tiebeam_api::bridge::BridgeSpec;
 use tiebeam_bridge::{Bridge, Connector, Declaration, Direction, InvalidBridge, Local};
 
-use crate::stored::{ends, topic};
+use crate::stored::{local_end, remote_end, topic};
 
 /// The connectors by their kinds. Cheap to clone.
 #[derive(Clone)]
@@ -29,7 +29,8 @@ impl Connectors {
 
     /// Lets the connector check `spec`.
     pub(crate) fn prepare(&self, spec: &BridgeSpec) -> Result<Arc<dyn Bridge>, InvalidBridge> {
-        let (local, remote) = ends(spec);
+        let local = local_end(spec);
+        let remote = remote_end(spec);
         let topics = || Local::Topics(local.value().as_str().unwrap_or_default().to_owned());
         let declaration = Declaration {
             name: spec.name.clone(),

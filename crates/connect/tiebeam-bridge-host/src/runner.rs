@@ -141,8 +141,9 @@ impl Runner {
         let _task = tiebeam_world::spawn("bridge.run", async move { drop(sender.send(run.await)) }).into_guard();
 
         let direction = if stored.spec.from.is_local() { Direction::Outbound } else { Direction::Inbound };
-        let topic = stored::topic(stored::ends(&stored.spec).0);
-        let drained = async {
+        let topic = stored::topic(stored::local_end(&stored.spec));
+        // Until the stop, this measures the lag and redrives dead letters. Then it waits for the time to drain.
+        let drain_timed_out = async {
             tokio::select! {
                 () = context.stopped() => sleep(DRAIN_TIMEOUT).await,
                 () = self.measure_lag(stored, activity) => {}
@@ -157,7 +158,7 @@ impl Runner {
                 Ok(Err(error)) => error.0,
                 Err(_) => "the connector has panicked".to_owned(),
             },
-            () = drained => {
+            () = drain_timed_out => {
                 tracing::debug!(bridge = context.name, "connector hasn't drained in time, dropping its run");
                 return Ok(());
             }

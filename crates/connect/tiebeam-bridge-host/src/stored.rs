@@ -88,9 +88,14 @@ pub(crate) fn owner_key(name: &str) -> String {
     format!("{RUNS_PREFIX}owner/{name}")
 }
 
-/// Returns the end in this cluster, and that in the other system.
-pub(crate) fn ends(spec: &BridgeSpec) -> (&BridgeEnd, &BridgeEnd) {
-    if spec.from.is_local() { (&spec.from, &spec.to) } else { (&spec.to, &spec.from) }
+/// Returns the end in this cluster.
+pub(crate) fn local_end(spec: &BridgeSpec) -> &BridgeEnd {
+    if spec.from.is_local() { &spec.from } else { &spec.to }
+}
+
+/// Returns the end in the other system.
+pub(crate) fn remote_end(spec: &BridgeSpec) -> &BridgeEnd {
+    if spec.from.is_local() { &spec.to } else { &spec.from }
 }
 
 /// Returns the name of the one topic that `end` is.

@@ -9,7 +9,8 @@
 //!
 //! - A [`Connector`] checks a [`Declaration`] without any IO, and refuses every setting that it doesn't use.
 //! - A [`Bridge`] doesn't reconnect. It returns the error, and its supervisor runs it again after a pause.
-//! - A run may be dropped at any `await`, and may overlap with that of a node which was cut off. Neither loses a record.
+//! - A run may be dropped at any `await`, and may overlap with that of a node which was cut off. Neither loses a
+//!   record.
 //! - A position is stored only after the records before it are durable on the other side, or are dead letters.
 
 mod connector;

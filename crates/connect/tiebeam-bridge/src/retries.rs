@@ -1,7 +1,7 @@
 //! Keeps a record that the other system refuses from multiplying its neighbours.
 //!
-//! After a failed write, any of its records may be stored. So they are written again in parts that begin with one record
-//! and double. The parts that succeed aren't repeated, and soon the refused record fails alone.
+//! After a failed write, any of its records may be stored. So they are written again in parts that begin with one
+//! record and double. The parts that succeed aren't repeated, and soon the refused record fails alone.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,8 +1,8 @@
 //! Takes the parts that the client can't decode out of the broker's frames, and keeps them for the message's record.
 //!
-//! RabbitMQ delivers any bytes as a routing key, a property or the name of a header, and tables of any depth. lapin ends
-//! its connection at such a frame, so it could neither read nor reject the message. Section 4.2 of the specification of
-//! AMQP 0-9-1 has the formats.
+//! RabbitMQ delivers any bytes as a routing key, a property or the name of a header, and tables of any depth. lapin
+//! ends its connection at such a frame, so it could neither read nor reject the message. Section 4.2 of the
+//! specification of AMQP 0-9-1 has the formats.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};

@@ -111,7 +111,7 @@ fn state(version: u64, lag: Option<u64>, activities: &[Activity], since_ms: i64)
     // Each core has its own partitions, list of hosts and secrets, so the success of one says nothing about another.
     let has_failed = |activity: &Activity| {
         let ends_at_ms = activity.last_error.as_ref().map(|failure| failure.at_ms.max(activity.resumes_at_ms));
-        ends_at_ms > Some(activity.sent_at_ms.max(since_ms))
+        ends_at_ms.is_some_and(|ends_at_ms| ends_at_ms > activity.sent_at_ms.max(since_ms))
     };
 
     if lag != Some(0) && activities.iter().any(has_failed) {

@@ -1,7 +1,7 @@
 //! A typed client of the admin API, for programs that operate a cluster without being one of its nodes.
 //!
-//! [`Client::send`] takes any of the [`operations`](mod@operations), and returns the type that its declaration names. The command
-//! `tiebeam` uses the same client.
+//! [`Client::send`] takes any of the [`operations`](mod@operations), and returns the type that its declaration names.
+//! The command `tiebeam` uses the same client.
 //!
 //! ```no_run
 //! use tiebeam_admin_client::operations::{GetKey, PutKey};

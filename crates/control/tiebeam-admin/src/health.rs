@@ -42,7 +42,8 @@ async fn can_stop(call: Call, CanStopNode { node, .. }: CanStopNode) -> Result<S
     }
     let health = call.source().cluster_health().await;
     // The members lack a core that this node hasn't seen since its start.
-    let has_replica = |id: &u64| health.groups.iter().flat_map(|group| &group.replicas).any(|of| of.node == *id);
+    let has_replica =
+        |id: &u64| health.groups.iter().flat_map(|group| &group.replicas).any(|replica| replica.node == *id);
     let Some(id) = node.parse().ok().filter(has_replica) else {
         return Err(Problem::not_found(format!("node {node:?} is unknown; hint: tiebeam cluster members lists them")));
     };

@@ -1,12 +1,12 @@
 //! Serves the admin API over HTTP, and beside it the [`Routes`] of other crates, such as the dashboard.
 //!
-//! [`tiebeam_api::operations`](mod@tiebeam_api::operations) declares each operation with its method, path, role and types.
-//! [`Operations`] pairs declarations with handlers, and [`operations`] has those of every node. The router, the role check
-//! and `/api/openapi.json` follow from the operations that a server is given.
+//! [`tiebeam_api::operations`](mod@tiebeam_api::operations) declares each operation with its method, path, role and
+//! types. [`Operations`] pairs declarations with handlers, and [`operations`] has those of every node. The router, the
+//! role check and `/api/openapi.json` follow from the operations that a server is given.
 //!
 //! Programs on the node's machine may use all operations. So may administrators with a certificate, who connect through
-//! the cluster's own port ([`Remote`]). Users who sign in with a token ([`AccessRules`]) may use those of their role, and
-//! those on the keys, topics and definitions that ACLs allow them.
+//! the cluster's own port ([`Remote`]). Users who sign in with a token ([`AccessRules`]) may use those of their role,
+//! and those on the keys, topics and definitions that ACLs allow them.
 //!
 //! This crate knows the cluster only through [`Source`], which the node implements. A subsystem brings its own
 //! [`Operations`], with their state and the ACLs that they [need](Need).

@@ -24,8 +24,14 @@ static SERVICE_VERSIONS: &[&SupportedProtocolVersion] = &[&TLS13, &TLS12];
 /// The certificates with which a server speaks HTTPS. Clones share them.
 #[derive(Clone)]
 pub struct Tls {
-    current: Arc<Mutex<(Vec<ServerCertificate>, TlsAcceptor)>>,
+    current: Arc<Mutex<InUse>>,
     offer: Offer,
+}
+
+/// The certificates for new connections, and the acceptor that presents them. They are replaced together.
+struct InUse {
+    certificates: Vec<ServerCertificate>,
+    acceptor: TlsAcceptor,
 }
 
 /// What a client can choose in the handshake.
@@ -91,13 +97,13 @@ impl Tls {
     /// Returns the first certificate in use.
     #[must_use]
     pub fn certificate(&self) -> ServerCertificate {
-        lock(&self.current).0[0].clone()
+        lock(&self.current).certificates[0].clone()
     }
 
     /// Returns all certificates in use.
     #[must_use]
     pub fn certificates(&self) -> Vec<ServerCertificate> {
-        lock(&self.current).0.clone()
+        lock(&self.current).certificates.clone()
     }
 
     /// Waits for the client's first byte, and completes the handshake if it begins one.
@@ -109,16 +115,16 @@ impl Tls {
         if stream.peek(&mut first).await? == 0 || first != [HANDSHAKE_RECORD] {
             return Ok(Accepted::Plain(stream));
         }
-        let acceptor = lock(&self.current).1.clone();
+        let acceptor = lock(&self.current).acceptor.clone();
         Ok(Accepted::Encrypted(Box::new(acceptor.accept(stream).await?)))
     }
 }
 
-fn with_acceptor(certificates: Vec<ServerCertificate>, offer: Offer) -> (Vec<ServerCertificate>, TlsAcceptor) {
+fn with_acceptor(certificates: Vec<ServerCertificate>, offer: Offer) -> InUse {
     let (first, others) = certificates.split_first().expect("a server of HTTPS has a certificate");
     let mut config = first.server_config_with(others, offer.versions);
     config.alpn_protocols = offer.protocols.iter().map(|protocol| protocol.as_bytes().to_vec()).collect();
-    (certificates, TlsAcceptor::from(Arc::new(config)))
+    InUse { certificates, acceptor: TlsAcceptor::from(Arc::new(config)) }
 }
 
 /// Returns whether the client used HTTPS. Behind a reverse proxy, that is what the proxy says about its own client.

@@ -76,7 +76,7 @@ impl Line {
 /// Draws a chart of values from the [`History`](crate::history::History).
 pub fn draw(title: &str, lines: &[Line]) -> Markup {
     let oldest = lines.iter().filter_map(|line| line.points.first()).map(|(age, _)| *age).max();
-    let period = PERIODS.into_iter().find(|period| oldest <= Some(*period)).unwrap_or(WINDOW);
+    let period = PERIODS.into_iter().find(|period| oldest.is_none_or(|age| age <= *period)).unwrap_or(WINDOW);
     render(title, lines, &Axes { top_min: 1.0, ..Axes::new(period, PAUSE_MAX, decimal) })
 }
 

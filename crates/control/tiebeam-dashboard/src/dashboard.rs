@@ -256,7 +256,7 @@ async fn events(
 ) -> Response {
     match dashboard.page(&name).map(|page| page.access) {
         Err(error) => (error.status(), format!("{error}\n")).into_response(),
-        Ok(Access::Role(role)) if caller.role() < Some(role) => {
+        Ok(Access::Role(role)) if caller.role().is_none_or(|held| held < role) => {
             (StatusCode::FORBIDDEN, format!("page {name:?} needs the role {role}\n")).into_response()
         }
         Ok(_) => dashboard.changes(server, &caller, Address::new(&name, &uri)),
@@ -271,7 +271,7 @@ async fn readable_errors(pages: Arc<Pages>, request: Request, next: Next) -> Res
     let is_browser_page =
         pages.get(address.page()).is_some() && accepts.is_some_and(|accept| accept.contains("text/html"));
     let answer = next.run(request).await;
-    let is_problem = answer.headers().get(header::CONTENT_TYPE).is_some_and(|of| of == PROBLEM_JSON);
+    let is_problem = answer.headers().get(header::CONTENT_TYPE).is_some_and(|value| value == PROBLEM_JSON);
     if !is_browser_page || !is_problem {
         return answer;
     }

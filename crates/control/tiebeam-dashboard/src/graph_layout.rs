@@ -112,7 +112,7 @@ pub fn compute_layout(sizes: &[Size], edges: &[(usize, usize, bool)], start: usi
 
     sort(&mut rows, &items);
     align(&rows, &mut items);
-    finish(&rows, &items, sizes.len(), &edges, &back, &routes)
+    draw_layout(&rows, &items, sizes.len(), &edges, &back, &routes)
 }
 
 /// Adds an item to each layer that `edge` crosses. Returns all items on its way, which are now neighbours.
@@ -242,12 +242,16 @@ fn align(rows: &[Vec<usize>], items: &mut [Item]) {
     }
 }
 
-fn finish(
+/// Computes the positions of the boxes, the lines of the edges and the size of the drawing from the placed `items`.
+///
+/// The first `box_count` items are boxes, and the others are points through which edges pass. `is_back` and `routes`
+/// have an entry for each edge.
+fn draw_layout(
     rows: &[Vec<usize>],
     items: &[Item],
-    boxes: usize,
+    box_count: usize,
     edges: &[Link],
-    back: &[bool],
+    is_back: &[bool],
     routes: &[Vec<usize>],
 ) -> Layout {
     let left = items.iter().map(|item| item.x - item.size.width / 2.0).fold(f64::MAX, f64::min).min(f64::MAX / 2.0);
@@ -264,13 +268,13 @@ fn finish(
     let band = |number: usize| &bands[items[number].layer];
     let top = |number: usize| band(number).top;
     let bottom =
-        |number: usize| top(number) + if number < boxes { items[number].size.height } else { band(number).height };
+        |number: usize| top(number) + if number < box_count { items[number].size.height } else { band(number).height };
 
     let side = right - left + BACK_EDGE_MARGIN;
-    let line = |number: usize| {
-        let edge = &edges[number];
-        let route = &routes[number];
-        if back[number] {
+    let line = |edge_number: usize| {
+        let edge = &edges[edge_number];
+        let route = &routes[edge_number];
+        if is_back[edge_number] {
             let middle = |number: usize| top(number) + items[number].size.height / 2.0;
             let edge_x = |number: usize| items[number].x - left + items[number].size.width / 2.0;
             return back_line(
@@ -289,11 +293,11 @@ fn finish(
         down_line(&points, edge.is_catch)
     };
 
-    let has_back = back.contains(&true);
+    let has_back = is_back.contains(&true);
     let size =
         Size { width: right - left + if has_back { BACK_EDGE_MARGIN } else { 0.0 }, height: (y - GAP_Y).max(0.0) };
     let positions =
-        items[..boxes].iter().map(|item| (item.x - item.size.width / 2.0 - left, bands[item.layer].top)).collect();
+        items[..box_count].iter().map(|item| (item.x - item.size.width / 2.0 - left, bands[item.layer].top)).collect();
     Layout { size, positions, edges: (0..edges.len()).map(line).collect() }
 }
 

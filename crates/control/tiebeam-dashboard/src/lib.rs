@@ -3,7 +3,8 @@
 //! Each page is rendered on the server, and works without scripts. With them, the browser follows `/events/PAGE`, which
 //! sends the parts of its page that changed.
 //!
-//! The page of a [`resource`] runs admin operations through its [`Context`], so it follows the roles and checks of the API.
+//! The page of a [`resource`] runs admin operations through its [`Context`], so it follows the roles and checks of the
+//! API.
 //!
 //! A [`Dashboard`] has the pages about nodes and actors, and the [`Pages`] that it is given. [`pages`] has those of
 //! keys and settings. A subsystem declares a page in one place:

@@ -1,4 +1,5 @@
-//! The parts that the pages of all kinds of resources share. Kinds are in the plural, as in the files of an application.
+//! The parts that the pages of all kinds of resources share. Kinds are in the plural, as in the files of an
+//! application.
 
 use maud::{Markup, html};
 use tiebeam_api::Operation;

@@ -118,7 +118,8 @@ impl Rights {
 
     async fn wait_for(&self, revision: Revision, timeout: Duration) {
         let mut policy = self.policy.subscribe();
-        let applied = async { policy.wait_for(|policy| policy.revision >= Some(revision)).await.is_ok() };
+        let applied =
+            async { policy.wait_for(|policy| policy.revision.is_some_and(|read| read >= revision)).await.is_ok() };
         let _ = tiebeam_world::timeout(timeout, applied).await;
     }
 

@@ -11,9 +11,10 @@
 //!
 //! # Contract
 //!
-//! - Any one core exports or restores the data of the whole cluster, so a source asks the other nodes for what it lacks.
-//! - Sources are restored in the order of the node's subsystems, each after the one before has finished, and exported in
-//!   the reverse order. The backup therefore has every write that a workflow's journal records.
+//! - Any one core exports or restores the data of the whole cluster, so a source asks the other nodes for what it
+//!   lacks.
+//! - Sources are restored in the order of the node's subsystems, each after the one before has finished, and exported
+//!   in the reverse order. The backup therefore has every write that a workflow's journal records.
 //! - Each future may be dropped at any `await`. An interrupted restore is run again with the same [`Restore::id`].
 
 use std::any::Any;

@@ -191,7 +191,9 @@ impl Replicas {
 
             tracing::debug!(group = %id, %name, ?members, "replica is open");
             let open = Open { name, group: Box::new(group.clone()), closing: watch::Sender::default() };
-            replicas.inner.open.send_modify(|all| drop(all.insert(id, open)));
+            replicas.inner.open.send_modify(|all| {
+                all.insert(id, open);
+            });
             if replicas.inner.open.borrow().len() == HUGE_PAGES_REPLICAS_MAX {
                 disable_huge_pages();
             }

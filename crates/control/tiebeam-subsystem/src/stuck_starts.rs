@@ -1,6 +1,7 @@
 //! Ends an `init` that hangs while other children wait for their restart.
 //!
-//! A supervisor starts one child at a time, as in OTP. A slow start may take as long as it needs while it delays nobody.
+//! A supervisor starts one child at a time, as in OTP. A slow start may take as long as it needs while it delays
+//! nobody.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

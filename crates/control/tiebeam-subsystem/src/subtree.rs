@@ -126,7 +126,8 @@ impl Subtree {
     /// Runs `attempt`, during which each of the present children may be [added](Self::add) once more, without effect.
     /// So a sequence of starts that failed halfway can be repeated from its beginning.
     pub async fn repeat<T>(&self, attempt: impl Future<Output = T>) -> T {
-        self.state.send_modify(|state| state.repeatable = state.children.iter().map(|of| of.id().to_owned()).collect());
+        self.state
+            .send_modify(|state| state.repeatable = state.children.iter().map(|child| child.id().to_owned()).collect());
         let result = attempt.await;
         self.state.send_modify(|state| state.repeatable.clear());
         result

@@ -1,8 +1,8 @@
 //! Keeps recent metrics, answers queries about them, and evaluates alert rules.
 //!
-//! Each node reads all its metrics at intervals, and keeps them in memory as [`Samples`]. [`Telemetry`] sends a query to
-//! the nodes; each combines its own series, and the asking node combines their answers. Nothing is replicated, so all of
-//! it works without a majority, and a node's samples end with its process.
+//! Each node reads all its metrics at intervals, and keeps them in memory as [`Samples`]. [`Telemetry`] sends a query
+//! to the nodes; each combines its own series, and the asking node combines their answers. Nothing is replicated, so
+//! all of it works without a majority, and a node's samples end with its process.
 
 pub mod alerts;
 mod export;

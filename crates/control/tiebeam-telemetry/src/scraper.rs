@@ -76,7 +76,8 @@ impl Target {
     async fn follow_health(&self) {
         let mut groups = 0;
         loop {
-            // The wait comes first, since a node that starts has reached no other, and would report all groups as offline.
+            // The wait comes first, since a node that starts has reached no other, and would report all groups as
+            // offline.
             tiebeam_world::sleep(HEALTH_INTERVAL_MIN + HEALTH_INTERVAL_PER_GROUP * groups).await;
             let health = tiebeam_world::timeout(HEALTH_TIMEOUT, self.server.source().health_for_metrics()).await;
             if health.is_err() {

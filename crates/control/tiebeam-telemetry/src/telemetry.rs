@@ -89,7 +89,9 @@ impl Telemetry {
                         for view in views {
                             match metrics.get_mut(&view.name) {
                                 Some(known) => merge_views(known, view),
-                                None => drop(metrics.insert(view.name.clone(), view)),
+                                None => {
+                                    metrics.insert(view.name.clone(), view);
+                                }
                             }
                         }
                     }

@@ -7,8 +7,8 @@
 //! ```
 //!
 //! All nodes publish numbered items to the first topic. One edge runs the consumers and workers, and links refuse some
-//! items at first. Meanwhile the steps cause faults and do what operators do. At the end the operator resumes all links,
-//! and sends again the dead letters that the cluster shows. Each acknowledged item must then
+//! items at first. Meanwhile the steps cause faults and do what operators do. At the end the operator resumes all
+//! links, and sends again the dead letters that the cluster shows. Each acknowledged item must then
 //!
 //! - be in the last topic, or
 //! - have an offset that an event reports as lost, or

@@ -6,9 +6,10 @@
 //!
 //! `syscall` is needed for two reasons. Older versions of the crate `getrandom`, which ring uses, call it by number.
 //! And the standard library waits with `futex`. When a tokio runtime is idle, it waits there until its next timer is
-//! due. On a simulated thread it doesn't wait; instead the time of the timer is recorded, and [`take_wake_deadline_nanos`] returns it.
-//! So the simulation knows when the node must run next. A dependency may make tokio wait through `parking_lot`, which
-//! names a duration instead of a time, and asks the clock whether its wait is over.
+//! due. On a simulated thread it doesn't wait; instead the time of the timer is recorded, and
+//! [`take_wake_deadline_nanos`] returns it. So the simulation knows when the node must run next. A dependency may make
+//! tokio wait through `parking_lot`, which names a duration instead of a time, and asks the clock whether its wait is
+//! over.
 //!
 //! Only the wait of a parking runtime is simulated ([`parks`]). A wait for another thread is real. The functions
 //! neither allocate nor lock, and simulated calls never fail.

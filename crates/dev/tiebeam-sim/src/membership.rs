@@ -159,6 +159,8 @@ pub fn measure(plan: Plan) -> Result<Report, MeasureError> {
     })
 }
 
+/// Starts the cluster, then measures in turn how soon crashes and restarts are seen, the traffic while nothing changes,
+/// and how often running nodes are taken for lost on a bad network.
 fn scenario(plan: Plan, mut simulation: Simulation, records: &Records) -> Result<Report, MeasureError> {
     let nodes = simulation.nodes().to_vec();
     let count = nodes.len() as u64;
@@ -169,8 +171,9 @@ fn scenario(plan: Plan, mut simulation: Simulation, records: &Records) -> Result
     let mut joins = Vec::new();
     let mut deaths = Vec::new();
     for round in 1..=plan.rounds {
-        // Not one of the seed nodes.
-        let node = nodes[usize::try_from(round * count / (plan.rounds + 1)).unwrap_or(0).max(2).min(nodes.len() - 1)];
+        // The rounds are spread evenly over the nodes, but spare the seed nodes.
+        let position = usize::try_from(round * count / (plan.rounds + 1)).unwrap_or(0);
+        let node = nodes[position.max(2).min(nodes.len() - 1)];
         let crashed_at = simulation.now();
         simulation.crash(node);
         simulation.run_until(crashed_at + SETTLE);

@@ -146,10 +146,10 @@ impl Node {
     }
 
     /// Returns all actors of a node, fetched in pages.
-    fn actors(&self, of: Option<&str>) -> Result<Vec<ActorView>> {
+    fn actors(&self, member: Option<&str>) -> Result<Vec<ActorView>> {
         let mut all: Vec<ActorView> = Vec::new();
         loop {
-            let page = self.send(ListActors::new().of(of).after(all.last().map(|last| &*last.pid)))?;
+            let page = self.send(ListActors::new().of(member).after(all.last().map(|last| &*last.pid)))?;
             if page.is_empty() {
                 return Ok(all);
             }

@@ -121,17 +121,17 @@ fn list(node: &Node, output: Output) -> Result<()> {
     let bridges = node.send(ListBridges::new())?;
     crate::resource::warn_of_unreadable(node, "bridges");
 
-    show(output, &["name", "from", "to", "state", "node", "lag", "dead letters"], &bridges, |of| {
-        let state = of.state.as_str().to_owned();
-        let node = of.node.clone().unwrap_or_default();
-        let lag = loss::beside(count(of.lag), &of.lost);
-        [of.name.clone(), of.from.clone(), of.to.clone(), state, node, lag, count(of.dead_letters)]
+    show(output, &["name", "from", "to", "state", "node", "lag", "dead letters"], &bridges, |bridge| {
+        let state = bridge.state.as_str().to_owned();
+        let node = bridge.node.clone().unwrap_or_default();
+        let lag = loss::beside(count(bridge.lag), &bridge.lost);
+        [bridge.name.clone(), bridge.from.clone(), bridge.to.clone(), state, node, lag, count(bridge.dead_letters)]
     })
 }
 
 fn describe(bridge: &BridgeView) -> String {
     let BridgeView { name, from, to, state, version, by, copied, skipped, dead_letter_topic, .. } = bridge;
-    let last_error = bridge.last_error.as_ref().map(|of| format!("{}: {}", time(of.at_ms), of.error));
+    let last_error = bridge.last_error.as_ref().map(|failure| format!("{}: {}", time(failure.at_ms), failure.error));
     let lines = [
         format!("{name} is {}: from {from} to {to}", state.as_str()),
         format!("version: {version}, applied at {} by {by}", time(bridge.at_ms)),

@@ -32,7 +32,7 @@ const STOP_HINT: &str = "tiebeam cluster status shows their replicas; start thos
 #[derive(Serialize)]
 struct Row<'a, T> {
     #[serde(flatten)]
-    of: T,
+    view: T,
     conditions: &'a [ProblemKind],
     replica_states: &'a [ReplicaHealth],
     #[serde(skip)]
@@ -40,9 +40,9 @@ struct Row<'a, T> {
 }
 
 impl<'a, T> Row<'a, T> {
-    fn new(of: T, health: Option<&'a GroupHealth>) -> Self {
+    fn new(view: T, health: Option<&'a GroupHealth>) -> Self {
         Self {
-            of,
+            view,
             conditions: health.map(|health| &*health.conditions).unwrap_or_default(),
             replica_states: health.map(|health| &*health.replicas).unwrap_or_default(),
             summary: health.map_or_else(|| "unknown".to_owned(), GroupHealth::summary),
@@ -112,7 +112,7 @@ impl Node {
 
         let head = ["group", "holds", "voters", "leader", "term", "entries", "stopped", "health", "out of sync"];
         show(output, &head, &rows, |row| {
-            let group = &row.of;
+            let group = &row.view;
             let to = group.moves_to().map_or_else(String::new, |holders| format!(" -> {}", ids(holders)));
             [
                 group.group.to_string(),
@@ -163,7 +163,7 @@ impl Node {
 
         show(output, &head, &rows, |row| {
             let number = |number: Option<u64>| number.map_or_else(|| "unknown".to_owned(), |n| n.to_string());
-            let view = &row.of;
+            let view = &row.view;
             let is_offline = view.leader.is_none() && row.conditions.contains(&ProblemKind::Offline);
             [
                 view.partition.to_string(),

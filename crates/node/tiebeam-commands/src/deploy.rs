@@ -320,11 +320,11 @@ fn logs(node: &Node, args: &LogsArgs, output: Output) -> Result<()> {
 }
 
 fn show_deployments(output: Output, deployments: &[DeploymentView]) -> Result<()> {
-    show(output, &["name", "runs", "version", "state", "healthy", "count", "waiting for"], deployments, |of| {
-        let version = of.version.to_string();
-        let state = of.state.to_string();
-        let healthy = format!("{} of {}", of.healthy, of.desired);
-        [of.name.clone(), of.runs.clone(), version, state, healthy, of.scaling.clone(), of.waiting_for.clone()]
+    show(output, &["name", "runs", "version", "state", "healthy", "count", "waiting for"], deployments, |view| {
+        let version = view.version.to_string();
+        let state = view.state.to_string();
+        let healthy = format!("{} of {}", view.healthy, view.desired);
+        [view.name.clone(), view.runs.clone(), version, state, healthy, view.scaling.clone(), view.waiting_for.clone()]
     })
 }
 

@@ -144,11 +144,11 @@ fn kinds(node: &Node, output: Output) -> Result<()> {
             warn(&format!("{} effects wait for {}: {problem}", outbox.waiting, outbox.to));
         }
     }
-    show(output, &["kind", "actors", "messages", "timers", "dead letters", "code on nodes"], &overview.kinds, |of| {
+    show(output, &["kind", "actors", "messages", "timers", "dead letters", "code on nodes"], &overview.kinds, |kind| {
         let [actors, messages, timers, dead] =
-            [of.actors, of.messages, of.timers, of.dead_letters].map(|n| n.to_string());
-        let nodes = of.nodes.iter().map(u64::to_string).collect::<Vec<_>>().join(" ");
-        [of.kind.clone(), actors, messages, timers, dead, if nodes.is_empty() { "none".to_owned() } else { nodes }]
+            [kind.actors, kind.messages, kind.timers, kind.dead_letters].map(|n| n.to_string());
+        let nodes = kind.nodes.iter().map(u64::to_string).collect::<Vec<_>>().join(" ");
+        [kind.kind.clone(), actors, messages, timers, dead, if nodes.is_empty() { "none".to_owned() } else { nodes }]
     })
 }
 
@@ -165,8 +165,14 @@ fn actors(node: &Node, kind: &str, mut after: Option<String>, limit: Option<u32>
         all.truncate(limit);
         warn(&format!("there are more than {limit} actors; hint: --after {:?}, or --limit", all[limit - 1].key));
     }
-    show(output, &["key", "version", "bytes", "events", "changed"], &all, |of| {
-        [of.key.clone(), of.version.to_string(), of.bytes.to_string(), of.event_count.to_string(), time(of.changed_ms)]
+    show(output, &["key", "version", "bytes", "events", "changed"], &all, |actor| {
+        [
+            actor.key.clone(),
+            actor.version.to_string(),
+            actor.bytes.to_string(),
+            actor.event_count.to_string(),
+            time(actor.changed_ms),
+        ]
     })
 }
 
@@ -179,8 +185,15 @@ fn dead_letters(node: &Node, kind: &str, output: Output) -> Result<()> {
         }
         all.extend(page);
     }
-    show(output, &["id", "key", "message", "data", "error", "since"], &all, |of| {
-        [of.id.to_string(), of.key.clone(), of.what.clone(), of.data.to_string(), of.error.clone(), time(of.at_ms)]
+    show(output, &["id", "key", "message", "data", "error", "since"], &all, |letter| {
+        [
+            letter.id.to_string(),
+            letter.key.clone(),
+            letter.what.clone(),
+            letter.data.to_string(),
+            letter.error.clone(),
+            time(letter.at_ms),
+        ]
     })
 }
 

@@ -80,7 +80,10 @@ impl QueryArgs {
 
         let (since, until) = Moment::range(self.since, self.until, now_ms)?;
         let until = until.unwrap_or(now_ms).min(now_ms);
-        ensure!(since <= Some(until), "--since is in the future; times without an offset are in UTC");
+        ensure!(
+            since.is_none_or(|since| since <= until),
+            "--since is in the future; times without an offset are in UTC"
+        );
 
         let before = |later: i64, earlier: i64| Duration::from_millis(later.abs_diff(earlier));
         let mut query = MetricQuery::new(name).range(before(until, since.unwrap_or(until))).ago(before(now_ms, until));

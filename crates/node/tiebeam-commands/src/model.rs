@@ -197,13 +197,14 @@ fn read(request: String) -> Result<Vec<u8>> {
 fn describe(answer: &Value) -> String {
     let choices = answer["choices"].as_array();
     let items = answer["data"].as_array();
-    let part = |of: &Value| match [&of["message"]["content"], &of["text"], &of["label"], &of["embedding"]]
-        .into_iter()
-        .find(|part| !part.is_null())
-    {
-        Some(Value::String(text)) => text.lines().map(printable).collect::<Vec<_>>().join("\n"),
-        other => printable(&other.unwrap_or(of).to_string()),
-    };
+    let part =
+        |value: &Value| match [&value["message"]["content"], &value["text"], &value["label"], &value["embedding"]]
+            .into_iter()
+            .find(|part| !part.is_null())
+        {
+            Some(Value::String(text)) => text.lines().map(printable).collect::<Vec<_>>().join("\n"),
+            other => printable(&other.unwrap_or(value).to_string()),
+        };
     choices.or(items).map_or_else(|| part(answer), |all| all.iter().map(part).collect::<Vec<_>>().join("\n"))
 }
 
@@ -213,21 +214,31 @@ fn list(output: Output, list: &ModelList) -> Result<()> {
         output,
         &["name", "version", "task", "engine", "memory", "replicas", "jobs", "last failure"],
         &list.models,
-        |of| {
-            let replicas = if of.replicas.is_empty() { "not loaded".to_owned() } else { states(&of.replicas) };
-            let replicas = if of.pinned { format!("{replicas} (pinned)") } else { replicas };
-            let failure = of.failures.first().map(|of| format!("{}: {}", of.node, of.error)).unwrap_or_default();
-            let jobs = count(of.pending_jobs);
-            let memory = Memory { bytes: of.memory_bytes }.to_string();
-            [of.name.clone(), of.version.clone(), of.task.clone(), of.engine.clone(), memory, replicas, jobs, failure]
+        |model| {
+            let replicas = if model.replicas.is_empty() { "not loaded".to_owned() } else { states(&model.replicas) };
+            let replicas = if model.pinned { format!("{replicas} (pinned)") } else { replicas };
+            let failure =
+                model.failures.first().map(|first| format!("{}: {}", first.node, first.error)).unwrap_or_default();
+            let jobs = count(model.pending_jobs);
+            let memory = Memory { bytes: model.memory_bytes }.to_string();
+            [
+                model.name.clone(),
+                model.version.clone(),
+                model.task.clone(),
+                model.engine.clone(),
+                memory,
+                replicas,
+                jobs,
+                failure,
+            ]
         },
     )
 }
 
 fn nodes(output: Output, list: &ModelList) -> Result<()> {
     warn_of_silent_nodes(list);
-    show(output, &["node", "reserved", "budget"], &list.nodes, |of| {
-        [of.node.clone(), HumanBytes(of.reserved_bytes).to_string(), HumanBytes(of.budget_bytes).to_string()]
+    show(output, &["node", "reserved", "budget"], &list.nodes, |usage| {
+        [usage.node.clone(), HumanBytes(usage.reserved_bytes).to_string(), HumanBytes(usage.budget_bytes).to_string()]
     })
 }
 

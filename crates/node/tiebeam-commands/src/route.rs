@@ -143,11 +143,11 @@ fn list(node: &Node, output: Output) -> Result<()> {
     crate::resource::warn_of_unreadable(node, "routes");
     warn_of_unanswered(routes.first().map_or(&[], |route| &route.unanswered));
 
-    show(output, &["name", "from", "to", "state", "lag", "dead letters", "last error"], &routes, |of| {
-        let state = of.state.as_str().to_owned();
-        let error = last_error(of).unwrap_or_default();
-        let lag = loss::beside(count(of.lag), &of.lost);
-        [of.name.clone(), of.from.clone(), of.to.clone(), state, lag, count(of.dead_letters), error]
+    show(output, &["name", "from", "to", "state", "lag", "dead letters", "last error"], &routes, |route| {
+        let state = route.state.as_str().to_owned();
+        let error = last_error(route).unwrap_or_default();
+        let lag = loss::beside(count(route.lag), &route.lost);
+        [route.name.clone(), route.from.clone(), route.to.clone(), state, lag, count(route.dead_letters), error]
     })
 }
 
@@ -164,15 +164,20 @@ fn describe(route: &RouteView) -> String {
 }
 
 fn last_error(route: &RouteView) -> Option<String> {
-    route.last_error.as_ref().map(|of| format!("{} on {}: {}", time(of.at_ms), of.node, of.error))
+    route.last_error.as_ref().map(|failure| format!("{} on {}: {}", time(failure.at_ms), failure.node, failure.error))
 }
 
 fn test(node: &Node, file: &Path, values: &[String], last: Option<u32>, output: Output) -> Result<()> {
     let values = values.iter().map(|value| text_or_file(value)).collect::<Result<_>>()?;
     let results = node.send(TestRoute::new(RouteTest::new(read(file)?, values)).last(last))?;
     anyhow::ensure!(!results.is_empty(), "the route's source has no recent records; hint: give one with --value");
-    show(output, &["partition", "offset", "outcome", "output"], &results, |of| {
-        [of.partition.to_string(), of.offset.to_string(), of.outcome.as_str().to_owned(), of.output.clone()]
+    show(output, &["partition", "offset", "outcome", "output"], &results, |result| {
+        [
+            result.partition.to_string(),
+            result.offset.to_string(),
+            result.outcome.as_str().to_owned(),
+            result.output.clone(),
+        ]
     })?;
     let failed = results.iter().filter(|result| result.outcome == RouteOutcome::Failed).count();
     anyhow::ensure!(failed == 0, "{failed} of {} records would become dead letters", results.len());

@@ -156,13 +156,13 @@ fn list(node: &Node, output: Output) -> Result<()> {
     let head = ["name", "state", "workflow", "when", "next run", "last run"];
     let schedules = all(node)?;
     crate::resource::warn_of_unreadable(node, "schedules");
-    show(output, &head, &schedules, |of| {
-        let last = of.recent_runs.first().map(|run| format!("{} {}", time(run.due_ms), outcome(run)));
-        let spec = &of.spec;
-        let next = next_run(of).unwrap_or_default().to_owned();
+    show(output, &head, &schedules, |schedule| {
+        let last = schedule.recent_runs.first().map(|run| format!("{} {}", time(run.due_ms), outcome(run)));
+        let spec = &schedule.spec;
+        let next = next_run(schedule).unwrap_or_default().to_owned();
         [
             spec.name.clone(),
-            of.state.to_string(),
+            schedule.state.to_string(),
             spec.target().to_owned(),
             spec.timing(),
             next,

@@ -167,7 +167,7 @@ fn note_replicas(TopicView { topic, replicas, .. }: &TopicView, asked: Option<us
 }
 
 fn show_topics(output: Output, topics: &[TopicView]) -> Result<()> {
-    show(output, &["topic", "partitions", "replicas", "keeps"], topics, |of: &TopicView| {
-        [of.topic.clone(), of.partitions.to_string(), of.replicas.to_string(), limit::text(&of.retention)]
+    show(output, &["topic", "partitions", "replicas", "keeps"], topics, |view: &TopicView| {
+        [view.topic.clone(), view.partitions.to_string(), view.replicas.to_string(), limit::text(&view.retention)]
     })
 }

@@ -195,7 +195,7 @@ impl VersionFile {
     /// Stores `version` durably, unless the file has it or a higher one.
     pub(crate) fn store(&self, version: ClusterVersion) -> std::io::Result<()> {
         let mut owner = lock(&self.owner);
-        if owner.cluster_version < Some(version) {
+        if owner.cluster_version.is_none_or(|recorded| recorded < version) {
             let raised = Owner { cluster_version: Some(version), ..owner.clone() };
             raised.write(&self.dir)?;
             *owner = raised;

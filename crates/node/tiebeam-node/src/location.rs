@@ -1,8 +1,8 @@
 //! Notices that a core's data directory was copied, or is on another machine.
 //!
 //! The file `location` records where the directory was at the last start. It has only properties that survive a reboot,
-//! a remount and a new container: not the path, the device number or the host name. A property counts only if it is known
-//! at both starts. A copy of a whole machine that keeps all of them looks like the original.
+//! a remount and a new container: not the path, the device number or the host name. A property counts only if it is
+//! known at both starts. A copy of a whole machine that keeps all of them looks like the original.
 
 use std::collections::BTreeSet;
 use std::fs;

@@ -276,7 +276,8 @@ async fn serve(
     };
 
     let node = Node::start(config, apps).await?;
-    let stop_timeout = if parent_ended.is_some() { ORPHAN_STOP_TIMEOUT } else { Duration::MAX };
+    let has_parent = parent_ended.is_some();
+    let stop_timeout = if has_parent { ORPHAN_STOP_TIMEOUT } else { Duration::MAX };
     let parent_ended = parent_ended.unwrap_or_else(|| Box::pin(std::future::pending()));
 
     let (cause, result) = tokio::select! {

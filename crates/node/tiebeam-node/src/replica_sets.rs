@@ -15,7 +15,8 @@ pub(crate) fn from_health(
     expected: &[ExpectedGroup],
     before: Option<&BTreeMap<GroupId, ReplicaSet>>,
 ) -> BTreeMap<GroupId, ReplicaSet> {
-    let mut sets: BTreeMap<_, _> = health.groups.iter().map(|of| (GroupId(of.group), replica_set(of))).collect();
+    let mut sets: BTreeMap<_, _> =
+        health.groups.iter().map(|group| (GroupId(group.group), replica_set(group))).collect();
     for ExpectedGroup { group, replicas, .. } in expected {
         let rank = |node: &NodeId| replicas.iter().position(|id| *id == node.0).unwrap_or(usize::MAX);
         sets.entry(GroupId(*group)).and_modify(|set| set.replicas.sort_by_key(rank));

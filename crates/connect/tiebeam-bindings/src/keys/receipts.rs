@@ -1,8 +1,8 @@
 //! Makes all attempts of a task change their item once.
 //!
-//! The transaction that changes an item also writes a receipt with the attributes that the task returns. A later attempt
-//! finds it and changes nothing. The receipt is deleted when the workflow has recorded a task's only attempt. Otherwise
-//! an attempt may still be on its way on another node, so the receipt stays until its lease ends.
+//! The transaction that changes an item also writes a receipt with the attributes that the task returns. A later
+//! attempt finds it and changes nothing. The receipt is deleted when the workflow has recorded a task's only attempt.
+//! Otherwise an attempt may still be on its way on another node, so the receipt stays until its lease ends.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;

@@ -164,7 +164,7 @@ impl Copier {
             return Ok(ControlFlow::Break(()));
         }
 
-        records.retain(|record| Some(record.offset) >= self.checkpoint.next);
+        records.retain(|record| self.checkpoint.next.is_none_or(|next| record.offset >= next));
         let (Some(first), Some(last)) = (records.first(), records.last()) else { return Ok(ControlFlow::Continue(())) };
         let latest = Anchor::of(last);
         if self.checkpoint.anchor.is_none() {

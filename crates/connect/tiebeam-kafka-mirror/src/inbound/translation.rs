@@ -92,7 +92,7 @@ impl Translator {
             }
 
             // A group that was reset at the source is to read those records again.
-            let known = from.filter(|_| last.is_some_and(|last| last.source <= remote.offset && from <= Some(last.to)));
+            let known = from.filter(|from| last.is_some_and(|last| last.source <= remote.offset && *from <= last.to));
             let found = translation.find(checkpoint, remote.offset, known.unwrap_or_default()).await?;
             let (Found::Exact(to) | Found::AtLeast(to)) = found;
             checkpoint.groups.insert(remote.group.to_string(), Translated { source: remote.offset, from, to });

@@ -252,7 +252,7 @@ impl FromStr for Network {
         let error = || AccessRuleError::Network { network: text.to_owned() };
         let (address, length) = text.split_once('/').map_or((text, None), |(address, length)| (address, Some(length)));
         let address: IpAddr = address.parse().map_err(|_| error())?;
-        let width = bits(address).1;
+        let (_, width) = bits(address);
         let length = length.map_or(Ok(width), |length| length.parse().map_err(|_| error()))?;
         if length <= width { Ok(Self { address, length }) } else { Err(error()) }
     }

@@ -166,7 +166,7 @@ impl GuardedKeys {
     }
 
     fn is_restricted(&self) -> bool {
-        self.role < Some(AccessRole::Administrator)
+        self.role.is_none_or(|role| role < AccessRole::Administrator)
     }
 
     fn is_secret(&self, key: &str) -> bool {

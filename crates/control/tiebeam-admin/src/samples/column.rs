@@ -1,8 +1,8 @@
 //! Stores the samples of one number compactly.
 //!
 //! Only changes are stored, so a number that stays the same takes no further memory. A change is the number of ticks
-//! since the change before, and then the difference as a variable-length integer or the new value in eight bytes. A busy
-//! counter takes two to four bytes a sample.
+//! since the change before, and then the difference as a variable-length integer or the new value in eight bytes. A
+//! busy counter takes two to four bytes a sample.
 
 use std::collections::VecDeque;
 

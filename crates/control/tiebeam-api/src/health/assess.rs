@@ -24,7 +24,8 @@ impl ClusterHealth {
             expected.iter().map(|group| (group.group, (Some(group), Reports::new()))).collect();
         for status in view.statuses() {
             for group in &status.groups {
-                groups.entry(group.group).or_default().1.insert(status.id, group);
+                let (_, reports) = groups.entry(group.group).or_default();
+                reports.insert(status.id, group);
             }
         }
         let nodes = Nodes::new(view);

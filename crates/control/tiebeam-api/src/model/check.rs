@@ -90,7 +90,8 @@ impl ModelSpec {
         require!(mentions("${PORT}"), "server.command", "expected ${{PORT}}, at which it is to listen on 127.0.0.1");
         require!(self.files.is_some() || !mentions("${FILES}"), "files", "the command has ${{FILES}}");
         require!(self.files.is_none() || mentions("${FILES}"), "files", "the command has no ${{FILES}}");
-        let lacks_files = self.files.as_ref().is_some_and(|of| of.repository.is_some() && of.include.is_empty());
+        let lacks_files =
+            self.files.as_ref().is_some_and(|files| files.repository.is_some() && files.include.is_empty());
         require!(!lacks_files, "files.include", "expected the files that the server needs");
         let is_path = server.health.starts_with('/') && server.health.parse::<PathAndQuery>().is_ok();
         require!(is_path, "server.health", "expected a path such as /health");

@@ -139,7 +139,9 @@ impl Ledger {
 
     /// Returns the missing items that were seen neither in `topic` nor in a later one.
     pub(super) fn missing_before(&self, topic: usize) -> Vec<Item> {
-        self.items(Fate::Missing).filter(|item| self.entries[item].furthest_topic() < Some(topic)).collect()
+        self.items(Fate::Missing)
+            .filter(|item| self.entries[item].furthest_topic().is_none_or(|furthest| furthest < topic))
+            .collect()
     }
 
     pub(super) fn trail(&self, item: Item) -> &[(Time, String)] {

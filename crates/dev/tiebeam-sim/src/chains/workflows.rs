@@ -1,4 +1,5 @@
-//! One workflow, in Rust and as a definition: it asks for approval, waits for a signal, and publishes the signal's item.
+//! One workflow, in Rust and as a definition: it asks for approval, waits for a signal, and publishes the signal's
+//! item.
 //!
 //! The approval takes a while and fails for some items. So their signals are accepted before the instance fails, and
 //! nobody sends them again.

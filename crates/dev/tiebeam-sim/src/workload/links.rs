@@ -328,7 +328,9 @@ impl Watcher {
                     ctx.exit(child, ExitReason::Kill);
                 }
             }
-            Ok(Err(_)) | Err(_) => drop(lock(&self.records).failed_starts.insert(number)),
+            Ok(Err(_)) | Err(_) => {
+                lock(&self.records).failed_starts.insert(number);
+            }
         }
     }
 

@@ -4,9 +4,9 @@
 //! Nodes also stop gracefully now and then, and a node whose disk has failed is restarted, as by a service manager. If
 //! there are spares, cores are added, replaced, drained and removed, and the controller moves replicas.
 //!
-//! Invariants: those of [`Keys`], [`Topics`] and [`Workflows`], or of [`Bank`]. Replicas that have applied equally many entries have
-//! equal states. At the end all nodes are ready, all moves have ended, no group counts on a removed node, and all
-//! replicas have caught up.
+//! Invariants: those of [`Keys`], [`Topics`] and [`Workflows`], or of [`Bank`]. Replicas that have applied equally many
+//! entries have equal states. At the end all nodes are ready, all moves have ended, no group counts on a removed node,
+//! and all replicas have caught up.
 
 mod replicas;
 

@@ -165,15 +165,18 @@ fn remaining(
 /// Returns whether a drain waits for the instances of a deployment on `host`. Fails if they have no other node.
 fn must_leave(details: &DeploymentDetails, host: &HostView) -> Result<bool> {
     // Instances name their node. Those that are lost while `host` is up are on an earlier node with its name.
-    let mut own = details.instances.iter().filter(|of| of.node == host.name && !(host.up && of.state == "lost"));
+    let mut own = details
+        .instances
+        .iter()
+        .filter(|instance| instance.node == host.name && !(host.up && instance.state == "lost"));
 
     // Such an instance needs no other node. A lost node keeps it assigned, and stops it when it returns.
     if details.deployment.scaling == "each node" {
-        return Ok(!own.any(|of| of.state == "lost"));
+        return Ok(!own.any(|instance| instance.state == "lost"));
     }
     let name = &details.deployment.name;
     let id = host.node;
-    if own.any(|of| of.has_data) {
+    if own.any(|instance| instance.has_data) {
         let hint = format!("tiebeam deploy release {name} {} moves it without the data", host.name);
         bail!("{name} stays with its data on node {id}, which stays marked as draining; hint: {hint}");
     }

@@ -50,7 +50,7 @@ pub(super) struct Rule {
     #[arg(value_parser = parse_resource)]
     resource: Resource,
     /// The name of the resource, or * for all. The cluster needs none.
-    #[arg(required_if_eq_any = NAMED_RESOURCES.map(|of| ("resource", of)))]
+    #[arg(required_if_eq_any = NAMED_RESOURCES.map(|kind| ("resource", kind)))]
     name: Option<String>,
     /// Apply to all resources whose names begin with the name.
     #[arg(long)]

@@ -138,7 +138,8 @@ impl Node {
     fn note_open_transaction(&self, args: &Args) -> Result<()> {
         let is_read = |partition: &u32| args.partition.is_none_or(|only| only == *partition);
         let mut open = self.send(ListTopicTransactions::new()).unwrap_or_default().into_iter();
-        if let Some(oldest) = open.find(|of| of.partitions.get(&args.topic).is_some_and(|all| all.iter().any(is_read)))
+        if let Some(oldest) =
+            open.find(|transaction| transaction.partitions.get(&args.topic).is_some_and(|all| all.iter().any(is_read)))
         {
             let id = printable(&oldest.id);
             writeln!(
@@ -152,9 +153,9 @@ impl Node {
     /// Returns the ends of the partitions that answer, and the other partitions, if the command reads some of each.
     fn partial_ends(&self, args: &Args) -> Option<(BTreeMap<u32, u64>, Vec<u32>)> {
         let mut all = self.send(GetTopic::new(&args.topic)).ok()?.partitions;
-        all.retain(|of| args.partition.is_none_or(|partition| partition == of.partition));
-        let ends: BTreeMap<_, _> = all.iter().filter_map(|of| Some((of.partition, of.end_offset?))).collect();
-        let missing: Vec<_> = all.iter().filter(|of| of.end_offset.is_none()).map(|of| of.partition).collect();
+        all.retain(|view| args.partition.is_none_or(|partition| partition == view.partition));
+        let ends: BTreeMap<_, _> = all.iter().filter_map(|view| Some((view.partition, view.end_offset?))).collect();
+        let missing: Vec<_> = all.iter().filter(|view| view.end_offset.is_none()).map(|view| view.partition).collect();
         (!ends.is_empty() && !missing.is_empty()).then_some((ends, missing))
     }
 

@@ -211,7 +211,7 @@ fn describe(node: &Node, output: Output, group: &GroupView) -> Result<()> {
     for lost in &described.lost {
         writeln!(stdout(), "{}", loss::line(lost))?;
     }
-    show(output, &["partition", "offset", "end offset", "lag"], &group.partitions, |of: &GroupPartitionView| {
-        [u64::from(of.partition), of.offset, of.end_offset, of.lag].map(|number| number.to_string())
+    show(output, &["partition", "offset", "end offset", "lag"], &group.partitions, |view: &GroupPartitionView| {
+        [u64::from(view.partition), view.offset, view.end_offset, view.lag].map(|number| number.to_string())
     })
 }

@@ -183,14 +183,14 @@ pub(super) fn run(args: Args) -> Result<()> {
 
 fn list(output: Output, queues: &[QueueView]) -> Result<()> {
     let head = ["queue", "topic", "ready", "leased", "delayed", "dead letters", "oldest job"];
-    show(output, &head, queues, |of: &QueueView| {
-        let JobCountsView { ready, leased, delayed, dead_letters, .. } = of.jobs;
+    show(output, &head, queues, |view: &QueueView| {
+        let JobCountsView { ready, leased, delayed, dead_letters, .. } = view.jobs;
         // A sum without some partitions is only a lower bound.
-        let more = if of.partitions.iter().any(|partition| partition.jobs.is_none()) { "+" } else { "" };
+        let more = if view.partitions.iter().any(|partition| partition.jobs.is_none()) { "+" } else { "" };
         let [ready, leased, delayed, dead] =
             [ready, leased, delayed, dead_letters].map(|count| format!("{count}{more}"));
-        let ready = loss::beside(ready, &of.lost);
-        [of.queue.clone(), of.topic.clone(), ready, leased, delayed, dead, age(of.oldest_age_ms)]
+        let ready = loss::beside(ready, &view.lost);
+        [view.queue.clone(), view.topic.clone(), ready, leased, delayed, dead, age(view.oldest_age_ms)]
     })
 }
 

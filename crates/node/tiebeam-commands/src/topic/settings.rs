@@ -44,8 +44,8 @@ fn assignment(text: &str) -> Result<(String, String)> {
 }
 
 pub(super) fn print(output: Output, settings: &[TopicSettingView]) -> Result<()> {
-    show(output, &["setting", "value", "source"], settings, |of: &TopicSettingView| {
-        [of.name.clone(), of.value.clone(), if of.is_set { "topic" } else { "default" }.to_owned()]
+    show(output, &["setting", "value", "source"], settings, |setting: &TopicSettingView| {
+        [setting.name.clone(), setting.value.clone(), if setting.is_set { "topic" } else { "default" }.to_owned()]
     })
 }
 

@@ -47,8 +47,8 @@ pub(super) fn run(args: Args) -> Result<()> {
     }
 }
 
-fn row(of: &TopicTransactionView) -> [String; 5] {
-    let [age, timeout] = [of.age_ms, of.timeout_ms].map(|ms| format!("{} s", ms / 1_000));
-    let topics: Vec<&str> = of.partitions.keys().map(String::as_str).collect();
-    [of.id.clone(), of.state.as_str().to_owned(), age, timeout, topics.join(", ")]
+fn row(transaction: &TopicTransactionView) -> [String; 5] {
+    let [age, timeout] = [transaction.age_ms, transaction.timeout_ms].map(|ms| format!("{} s", ms / 1_000));
+    let topics: Vec<&str> = transaction.partitions.keys().map(String::as_str).collect();
+    [transaction.id.clone(), transaction.state.as_str().to_owned(), age, timeout, topics.join(", ")]
 }

@@ -121,8 +121,8 @@ fn name_of(file: &Path) -> Option<String> {
 
 pub(super) fn list(node: &Node, output: Output) -> Result<()> {
     let definitions = node.send(ListDefinitions::new())?;
-    show(output, &["definition", "version", "deployed"], &definitions, |of| {
-        [of.name.clone(), of.version.to_string(), time(of.deployed_ms)]
+    show(output, &["definition", "version", "deployed"], &definitions, |definition| {
+        [definition.name.clone(), definition.version.to_string(), time(definition.deployed_ms)]
     })
 }
 

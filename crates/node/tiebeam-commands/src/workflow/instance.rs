@@ -123,8 +123,8 @@ fn warn_of_missing_code(node: &Node, id: &str) {
 }
 
 pub(super) fn show_started(output: Output, started: StartedView) -> Result<()> {
-    output::show(output, &["workflow", "status", "started"], &[started], |of| {
-        [of.id.clone(), of.status.clone(), if of.is_new { "now" } else { "before" }.to_owned()]
+    output::show(output, &["workflow", "status", "started"], &[started], |instance| {
+        [instance.id.clone(), instance.status.clone(), if instance.is_new { "now" } else { "before" }.to_owned()]
     })
 }
 
@@ -147,7 +147,8 @@ pub(super) fn list(node: &Node, output: Output, args: &ListArgs) -> Result<()> {
         "an attribute has only one value, but --attribute names one twice"
     );
     let list = ListWorkflows::new().definition(args.definition.as_deref()).status(args.status.as_deref());
-    let list = list.since_ms(since_ms).until_ms(until_ms).attributes(Some(attributes).filter(|of| !of.0.is_empty()));
+    let list =
+        list.since_ms(since_ms).until_ms(until_ms).attributes(Some(attributes).filter(|filter| !filter.0.is_empty()));
     print_list(output, |partial| pages(node, &list.clone().partial(partial), args.limit))
 }
 
@@ -173,7 +174,7 @@ fn pages(node: &Node, list: &ListWorkflows, count: u32) -> Listed {
     loop {
         let last = instances.last();
         let limit = (count - instances.len() as u32).min(LIST_PAGE);
-        let next = list.clone().before_ms(last.map(|of| of.started_ms)).before(last.map(|of| of.id.clone()));
+        let next = list.clone().before_ms(last.map(|last| last.started_ms)).before(last.map(|last| last.id.clone()));
         let page = node.try_send(next.limit(limit))?;
         let is_last = page.len() < LIST_PAGE as usize;
         instances.extend(page);
@@ -185,11 +186,19 @@ fn pages(node: &Node, list: &ListWorkflows, count: u32) -> Listed {
 
 pub(super) fn print_instances(output: Output, instances: &[WorkflowView]) -> Result<()> {
     let head = ["workflow", "definition", "version", "status", "started", "ended", "error"];
-    output::show(output, &head, instances, |of| {
-        let id = of.id.clone();
-        let definition = of.definition.clone();
-        let status = of.status.clone();
-        [id, definition, version(of), status, time(of.started_ms), time(of.finished_ms), of.error.clone()]
+    output::show(output, &head, instances, |instance| {
+        let id = instance.id.clone();
+        let definition = instance.definition.clone();
+        let status = instance.status.clone();
+        [
+            id,
+            definition,
+            version(instance),
+            status,
+            time(instance.started_ms),
+            time(instance.finished_ms),
+            instance.error.clone(),
+        ]
     })
 }
 
@@ -226,20 +235,20 @@ fn show_instance(output: Output, instance: WorkflowView, waits: Vec<WaitView>) -
         "attributes",
         "waits for",
     ];
-    output::show(output, &head, &[ShownInstance { instance, waits }], |ShownInstance { instance: of, waits }| {
+    output::show(output, &head, &[ShownInstance { instance, waits }], |ShownInstance { instance, waits }| {
         [
-            of.id.clone(),
-            of.definition.clone(),
-            version(of),
-            of.status.clone(),
-            of.attempts.to_string(),
-            time(of.started_ms),
-            time(of.finished_ms),
-            of.sleeps_until_ms.filter(|until_ms| *until_ms < i64::MAX).map(time).unwrap_or_default(),
-            of.result.clone(),
-            of.error.clone(),
-            AttributeFilter(of.attributes.clone()).to_string(),
-            waits_for(of, waits),
+            instance.id.clone(),
+            instance.definition.clone(),
+            version(instance),
+            instance.status.clone(),
+            instance.attempts.to_string(),
+            time(instance.started_ms),
+            time(instance.finished_ms),
+            instance.sleeps_until_ms.filter(|until_ms| *until_ms < i64::MAX).map(time).unwrap_or_default(),
+            instance.result.clone(),
+            instance.error.clone(),
+            AttributeFilter(instance.attributes.clone()).to_string(),
+            waits_for(instance, waits),
         ]
     })
 }
@@ -313,14 +322,14 @@ pub(super) fn dry_run(node: &Node, output: Output, args: &DryRunArgs) -> Result<
 }
 
 fn show_events(output: Output, events: &[WorkflowEvent]) -> Result<()> {
-    output::show(output, &["event", "time", "node", "what", "where", "details"], events, |of| {
-        let node = if of.node == 0 { String::new() } else { of.node.to_string() };
-        let details = if of.details.as_object().is_some_and(|details| details.is_empty()) {
+    output::show(output, &["event", "time", "node", "what", "where", "details"], events, |event| {
+        let node = if event.node == 0 { String::new() } else { event.node.to_string() };
+        let details = if event.details.as_object().is_some_and(|details| details.is_empty()) {
             String::new()
         } else {
-            truncate(&of.details.to_string())
+            truncate(&event.details.to_string())
         };
-        [of.number.to_string(), time(of.at_ms), node, of.event.clone(), of.name.clone(), details]
+        [event.number.to_string(), time(event.at_ms), node, event.event.clone(), event.name.clone(), details]
     })
 }
 
@@ -331,6 +340,6 @@ pub(super) fn truncate(text: &str) -> String {
     }
 }
 
-fn version(of: &WorkflowView) -> String {
-    if of.version == 0 { String::new() } else { of.version.to_string() }
+fn version(instance: &WorkflowView) -> String {
+    if instance.version == 0 { String::new() } else { instance.version.to_string() }
 }

@@ -25,12 +25,24 @@ pub(super) struct ItemsArgs {
 
 pub(super) fn runs(node: &Node, output: Output, id: &str) -> Result<()> {
     let head = ["run", "state", "status", "started", "ended", "pending", "running", "succeeded", "failed", "aborted"];
-    output::show(output, &head, &node.send(ListMapRuns::new(id))?, |of| {
+    output::show(output, &head, &node.send(ListMapRuns::new(id))?, |map_run| {
         let [run, pending, running, succeeded, failed, aborted] =
-            [of.run, of.pending, of.running, of.succeeded, of.failed, of.aborted].map(|number| number.to_string());
-        let started = time(of.started_ms);
-        let ended = time(of.finished_ms);
-        [run, of.state.clone(), of.status.clone(), started, ended, pending, running, succeeded, failed, aborted]
+            [map_run.run, map_run.pending, map_run.running, map_run.succeeded, map_run.failed, map_run.aborted]
+                .map(|number| number.to_string());
+        let started = time(map_run.started_ms);
+        let ended = time(map_run.finished_ms);
+        [
+            run,
+            map_run.state.clone(),
+            map_run.status.clone(),
+            started,
+            ended,
+            pending,
+            running,
+            succeeded,
+            failed,
+            aborted,
+        ]
     })
 }
 
@@ -44,10 +56,11 @@ pub(super) fn items(node: &Node, output: Output, args: &ItemsArgs) -> Result<()>
         }
         items.extend(page);
     }
-    output::show(output, &["run", "index", "status", "item", "result", "error", "cause"], &items, |of| {
-        let result = if of.status == "succeeded" { of.result.to_string() } else { String::new() };
-        let [item, result, error, cause] = [&of.item.to_string(), &result, &of.error, &of.cause].map(|of| truncate(of));
-        let index = of.key.as_ref().map_or_else(|| of.index.to_string(), |key| format!("{} ({key})", of.index));
-        [of.run.to_string(), index, of.status.clone(), item, result, error, cause]
+    output::show(output, &["run", "index", "status", "item", "result", "error", "cause"], &items, |view| {
+        let result = if view.status == "succeeded" { view.result.to_string() } else { String::new() };
+        let [item, result, error, cause] =
+            [&view.item.to_string(), &result, &view.error, &view.cause].map(|text| truncate(text));
+        let index = view.key.as_ref().map_or_else(|| view.index.to_string(), |key| format!("{} ({key})", view.index));
+        [view.run.to_string(), index, view.status.clone(), item, result, error, cause]
     })
 }

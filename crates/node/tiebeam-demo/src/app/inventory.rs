@@ -263,21 +263,26 @@ impl Handler<Written> for Inventory {
 
 /// Lets the cluster place the inventory on this node. The node then registers it as a service.
 pub(super) fn offer(handle: &Handle) {
-    let of = handle.clone();
-    handle.system().offer(&OFFER, move |()| of.clone());
+    let offered = handle.clone();
+    handle.system().offer(&OFFER, move |()| offered.clone());
 }
 
 /// Returns the deployment of the inventory. It is exclusive, because two instances would fence each other in turn.
 pub(crate) fn deployment() -> serde_json::Value {
-    serde_json::json!({ "name": NAME, "exclusive": true, "actor": { "offer": NAME }, "update": { "healthy_after": "1s" } })
+    serde_json::json!({
+        "name": NAME,
+        "exclusive": true,
+        "actor": { "offer": NAME },
+        "update": { "healthy_after": "1s" },
+    })
 }
 
 /// Starts the inventory on this node, without a deployment, if it doesn't run yet.
 pub(super) async fn start(handle: &Handle) -> Result<(), AppError> {
     if handle.system().whereis(NAME).is_none() {
-        let of = handle.clone();
+        let shared = handle.clone();
         let child = ChildSpec::new(NAME, move |starter| {
-            let handle = of.clone();
+            let handle = shared.clone();
             async move {
                 let inventory = starter.named(NAME).spawn::<Inventory>(handle.clone()).await?;
                 if let Err(error) = handle.cluster().services().register(InstanceSpec::new(NAME, NAME), &inventory) {

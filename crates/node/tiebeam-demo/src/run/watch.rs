@@ -132,8 +132,8 @@ impl Progress {
         self.sum(|part| matches!(part, Part::Ended(_)))
     }
 
-    fn sum(&self, of: impl Fn(&Part) -> bool) -> u64 {
-        self.seen.iter().filter(|(part, _)| of(part)).map(|(_, n)| n).sum()
+    fn sum(&self, is_counted: impl Fn(&Part) -> bool) -> u64 {
+        self.seen.iter().filter(|(part, _)| is_counted(part)).map(|(_, n)| n).sum()
     }
 
     /// Returns the share of the work that is done, from 0 to 1: publishing, consuming and workflows count a third each.

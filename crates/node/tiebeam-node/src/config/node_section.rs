@@ -1,4 +1,5 @@
-//! The section `[node]`. [`NodeSection`] is a released struct that can't get a field, so it keeps `temporary` as a label.
+//! The section `[node]`. [`NodeSection`] is a released struct that can't get a field, so it keeps `temporary` as a
+//! label.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;

@@ -97,7 +97,11 @@ impl Probes {
         self.versions.adopt(newest).await;
         // These probes carry the new version, which each node adopts before it answers.
         let after = self.status().await.nodes;
-        let behind: Vec<u64> = after.iter().filter(|node| node.version < Some(newest.0)).map(|node| node.id).collect();
+        let behind: Vec<u64> = after
+            .iter()
+            .filter(|node| node.version.is_none_or(|version| version < newest.0))
+            .map(|node| node.id)
+            .collect();
         if behind.is_empty() { Ok(()) } else { Err(FinalizeError::Unconfirmed { version: newest, nodes: behind }) }
     }
 }

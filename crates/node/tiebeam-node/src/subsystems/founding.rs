@@ -1,7 +1,7 @@
 //! Sees to it that a cluster is founded once.
 //!
-//! A core with an empty directory can't tell a new cluster from a lost or late volume. So it founds nothing until it has
-//! asked all members that it reaches, and never if its mark forbids it. ADR 0035 has the rules.
+//! A core with an empty directory can't tell a new cluster from a lost or late volume. So it founds nothing until it
+//! has asked all members that it reaches, and never if its mark forbids it. ADR 0035 has the rules.
 
 mod decision;
 mod founder;

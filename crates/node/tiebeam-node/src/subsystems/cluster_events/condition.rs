@@ -70,7 +70,8 @@ struct ReadinessChanges {
 impl ReadinessChanges {
     fn check(&mut self, readiness: Readiness) -> Option<Event> {
         let Readiness::NotReady(reason) = readiness else {
-            return (self.unready_checks.replace(0) >= Some(UNREADY_CHECKS)).then(|| Event::new("node.ready"));
+            let was_unready = self.unready_checks.replace(0).is_some_and(|checks| checks >= UNREADY_CHECKS);
+            return was_unready.then(|| Event::new("node.ready"));
         };
         let checks = self.unready_checks.as_mut()?;
         *checks = checks.saturating_add(1);

@@ -61,7 +61,9 @@ impl Certificates {
         let mut outcome = Ok(());
         for (cert, key) in section.https_certs.iter().zip(&section.https_keys) {
             match read_for_services(cert, key, &in_use) {
-                Ok(certificate) => drop(by_file.insert(cert.clone(), certificate)),
+                Ok(certificate) => {
+                    by_file.insert(cert.clone(), certificate);
+                }
                 Err(error) => outcome = Err(error),
             }
         }

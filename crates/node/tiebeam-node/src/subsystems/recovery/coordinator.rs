@@ -175,7 +175,9 @@ impl Coordinator<'_> {
         let ask = |core| async move { (core, message::send::<Report>(cluster, core, &Request::Report).await) };
         for (core, answer) in join_all(connected_cores(self.context).into_iter().map(ask)).await {
             match answer {
-                Ok(report) => drop(reports.insert(core, report)),
+                Ok(report) => {
+                    reports.insert(core, report);
+                }
                 Err(RequestError::Unreachable(_)) => {
                     tracing::debug!(%core, "recovery: core is unreachable, and left out")
                 }

@@ -1,9 +1,9 @@
 //! Reports cores that have the data of another cluster with the same name and certificates.
 //!
-//! Such cores refuse each other's requests. They compare first epochs in their handshake, or here if one knew none then.
-//! Both keep their data, because only the operator knows which cluster is wanted. The older one may be a leftover, or
-//! the newer one may have been founded by cores that started with the wrong disks. A core stops serving while most of
-//! its voters belong to the other cluster, which one stray core never causes.
+//! Such cores refuse each other's requests. They compare first epochs in their handshake, or here if one knew none
+//! then. Both keep their data, because only the operator knows which cluster is wanted. The older one may be a
+//! leftover, or the newer one may have been founded by cores that started with the wrong disks. A core stops serving
+//! while most of its voters belong to the other cluster, which one stray core never causes.
 
 use std::collections::BTreeMap;
 use std::path::Path;

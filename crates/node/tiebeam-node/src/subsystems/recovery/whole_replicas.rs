@@ -1,6 +1,7 @@
 //! Finds out whether the other cores have all that a core with damaged data has held.
 //!
-//! That core can't read which groups it had. So it looks at every group of the cluster, with the requests of a recovery.
+//! That core can't read which groups it had. So it looks at every group of the cluster, with the requests of a
+//! recovery.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
