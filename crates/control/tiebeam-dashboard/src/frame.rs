@@ -46,6 +46,7 @@ pub(crate) fn document(
 ) -> Markup {
     let entries = pages.navigation();
     let assets = pages.assets();
+
     html! {
         (DOCTYPE)
         html lang="en" {
