@@ -160,4 +160,3 @@ impl Node {
         self.send(DeregisterInstance::new(service, id))
     }
 }
-

@@ -169,4 +169,3 @@ impl Args {
         Some(NewRecord { partition: self.partition, timestamp_ms: None, key, value: Some(Data::from(value)), headers })
     }
 }
-
