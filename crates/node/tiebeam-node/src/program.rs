@@ -294,7 +294,7 @@ async fn serve(
                 tracing::debug!(?stop_timeout, "stop takes too long for a node with a parent, ending without it");
             }
         }
-        cause = stop_signal() => tracing::warn!("ending without a graceful stop: {cause} again"),
+        cause = stop_signal() => tracing::warn!("ending without a graceful stop: {cause}"),
     }
     result
 }
