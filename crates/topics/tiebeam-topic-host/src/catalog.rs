@@ -117,10 +117,13 @@ impl Catalog {
 
     /// Returns a layout that reflects every change that was stored before.
     async fn latest_layout(&self) -> Result<Arc<Layout>, CreateTopicError> {
-        match &self.layout {
-            Some(layout) => layout.latest().await.map_err(unreadable_layout),
-            None => self.layout().await,
+        let Some(manager) = &self.layout else { return self.layout().await };
+
+        // Until the first layout is stored, the manager knows no zones, and a majority could be placed in one.
+        if manager.may_found_over_zones() {
+            self.read_layout().await?;
         }
+        manager.latest().await.map_err(unreadable_layout)
     }
 
     /// Reads the layout from the key store. A new cluster writes it soon after its start.
