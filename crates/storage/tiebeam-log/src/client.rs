@@ -146,7 +146,7 @@ const USUAL_REQUEST_BYTES_MAX: usize = 2 * 1024 * 1024;
 /// each further attempt would add a copy of it to the log.
 const LARGE_REQUEST_BYTES_PER_SECOND: usize = 256 * 1024;
 
-/// How many redirects to another leader one request follows.
+/// How many redirects to another leader a request follows without a pause. A forwarded one then fails.
 const REDIRECTS_MAX: u32 = 4;
 
 /// The pauses before the next replica is asked.
@@ -363,7 +363,9 @@ impl Client {
                     }
                     Attempt::Redirected(_) => to = self.back_off_to_next(route, to, &mut round).await,
                     Attempt::Failed(failure) => {
-                        tracing::debug!(group = %route.group, node = ?to, %failure, "stale read failed, retrying");
+                        if round == 0 {
+                            tracing::debug!(group = %route.group, node = ?to, %failure, "stale read failed, retrying");
+                        }
                         to = self.back_off_to_next(route, to, &mut round).await;
                     }
                 }
@@ -440,6 +442,7 @@ impl Client {
 
         let mut to = self.leader_hint(group).or_else(|| self.replicas(route).first().copied());
         let mut round = 0_u32;
+        let mut redirects = 0_u32;
         let mut was_tried_before = false;
         let mut previous_failure = None;
         loop {
@@ -459,6 +462,11 @@ impl Client {
                 }
                 Attempt::Redirected(leader) if Some(leader) != to => {
                     tracing::debug!(%group, node = ?to, %leader, ?kind, "request is redirected to the leader");
+                    redirects += 1;
+                    // Replicas that know outdated leaders can name each other until the next election.
+                    if redirects.is_multiple_of(REDIRECTS_MAX) {
+                        back_off(&mut round).await;
+                    }
                     to = Some(leader);
                 }
                 // The replica has named itself as the leader, or has no answer. It has done nothing.
@@ -568,10 +576,15 @@ impl Client {
 
     /// Returns the replica after `last`, after a pause that grows with the number of rounds.
     async fn back_off_to_next(&self, route: &Route, last: Option<NodeId>, round: &mut u32) -> Option<NodeId> {
-        tiebeam_world::sleep(RETRY_BACKOFF.delay(*round, tiebeam_world::random())).await;
-        *round = round.saturating_add(1);
+        back_off(round).await;
         next_replica(&self.replicas(route), last)
     }
+}
+
+/// Pauses for longer with each round.
+async fn back_off(round: &mut u32) {
+    tiebeam_world::sleep(RETRY_BACKOFF.delay(*round, tiebeam_world::random())).await;
+    *round = round.saturating_add(1);
 }
 
 /// Returns whether the cores lack the feature that the request needs, so that no further attempt can succeed.
@@ -605,4 +618,49 @@ fn next_replica(replicas: &[NodeId], last: Option<NodeId>) -> Option<NodeId> {
     let last_position = last.and_then(|last| replicas.iter().position(|replica| *replica == last));
     let next_position = last_position.map_or(0, |position| position + 1);
     replicas.get(next_position % replicas.len().max(1)).copied()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::transport::{Handler, LossHandler};
+
+    /// Nodes 1 and 2, each of which names the other as the leader after a millisecond.
+    #[derive(Default)]
+    struct Circle {
+        requests: AtomicU64,
+    }
+
+    impl Transport for Circle {
+        fn request(
+            &self,
+            to: NodeId,
+            _: Channel,
+            _: Bytes,
+            _: Duration,
+        ) -> BoxFuture<'static, Result<Bytes, TransportError>> {
+            self.requests.fetch_add(1, Ordering::Relaxed);
+            let reply = GroupReply::NotLeader(Some(NodeId(3 - to.0)));
+            Box::pin(async move {
+                tiebeam_world::sleep(Duration::from_millis(1)).await;
+                Ok(codec::encode(WIRE_VERSION, &reply).into())
+            })
+        }
+
+        fn serve(&self, _: Channel, _: Handler) {}
+
+        fn on_loss(&self, _: LossHandler) {}
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn redirects_in_a_circle_are_followed_with_pauses() {
+        let circle = Arc::new(Circle::default());
+        let client = Client::new(Arc::clone(&circle) as Arc<dyn Transport>);
+        let route = Route { group: GroupId(1), replicas: vec![NodeId(1), NodeId(2)] };
+
+        client.propose(&route, Bytes::new(), Duration::from_secs(10)).await.unwrap_err();
+
+        let requests = circle.requests.load(Ordering::Relaxed);
+        assert!((100..1_000).contains(&requests), "{requests} requests");
+    }
 }
