@@ -22,6 +22,7 @@ use crate::instance::{
 
 /// The maximum size of a version or zone in bytes.
 const TEXT_BYTES_MAX: usize = 64;
+/// The largest weight of an instance; a registration with more is refused.
 const WEIGHT_MAX: u32 = 1_000;
 
 /// Determines when a registration ends, apart from the end of its node.

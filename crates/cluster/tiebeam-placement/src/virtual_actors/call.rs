@@ -22,6 +22,7 @@ use super::{VirtualError, VirtualRef};
 
 /// The first delay before a message is sent again that no host accepted. It doubles with each attempt.
 const RETRY_DELAY_MIN: Duration = Duration::from_millis(2);
+/// The delay at which the doubling ends.
 const RETRY_DELAY_MAX: Duration = Duration::from_millis(100);
 
 /// A call to a virtual actor, made when this is awaited. It returns the response or a [`VirtualError`].
