@@ -358,9 +358,9 @@ async fn handle(server: &ServerState, handled: &Handled, request: Request) -> Re
     throttle.pace(Direction::Produce, body_bytes).await;
     let warning = Arc::clone(&call.warning);
     let mut answer = (handled.handler)(call, &request).map_err(Problem::invalid)?.await;
-    if answer.status().is_server_error() {
+    if answer.status().is_client_error() || answer.status().is_server_error() {
         // The reason may quote the request, so only the caller gets it.
-        tracing::debug!(operation = declaration.name, status = answer.status().as_u16(), "operation has failed");
+        tracing::debug!(operation = declaration.name, status = %answer.status(), "operation was refused or has failed");
     }
     if let Some(warning) = warning.get().filter(|_| answer.status().is_success()) {
         answer.headers_mut().insert("tiebeam-warning", warning.clone());

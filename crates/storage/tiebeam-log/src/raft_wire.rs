@@ -36,22 +36,18 @@ impl Candidacy {
     pub(crate) fn log_answer(&self, group: GroupId, kind: Kind, voter: NodeId, response: &VoteResponse<RaftTypes>) {
         let candidate = NodeId(self.vote.leader_id().node_id);
         let term = self.vote.leader_id().term;
+        let candidates_last = self.last_log_id.map(tracing::field::display);
+        let voters_last = response.last_log_id.map(tracing::field::display);
         if response.vote_granted {
-            tracing::debug!(%group, ?kind, %candidate, term, %voter, "vote granted");
+            tracing::debug!(%group, ?kind, %candidate, term, %voter, candidates_last, voters_last, "vote granted");
             return;
         }
 
         tracing::debug!(
-        %group,
-        ?kind,
-        %candidate,
-        term,
-        %voter,
-        reason = self.reason_of_refusal(response),
-        voters_vote = %response.vote,
-        candidates_last_index = self.last_log_id.map(|id| id.index()),
-        voters_last_index = response.last_log_id.map(|id| id.index()),
-        "vote refused"
+            %group, ?kind, %candidate, term, %voter, candidates_last, voters_last,
+            reason = self.reason_of_refusal(response),
+            voters_vote = %response.vote,
+            "vote refused"
         );
     }
 

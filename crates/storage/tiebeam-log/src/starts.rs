@@ -229,7 +229,7 @@ impl Starts {
             let answers = announce(&*transport, &uninformed, Some(self.start)).await;
             informed.extend(answers.into_keys());
             if !informed.is_empty() && !self.is_verified.send_replace(true) {
-                tracing::debug!(start = self.start, ?informed, "disk is verified, and peers know of this start");
+                tracing::debug!(start = self.start, ?informed, "these peers know of this start, and of no later one");
             }
             tiebeam_world::tick(if informed.is_empty() { ASK_PAUSE } else { ANNOUNCE_PAUSE }).await;
         }

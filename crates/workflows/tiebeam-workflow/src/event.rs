@@ -194,6 +194,18 @@ impl Event {
         )
     }
 
+    /// Says for the log how the event ends its instance, if it does. The event's own texts may hold users' values.
+    pub(crate) const fn ending(&self) -> Option<&'static str> {
+        match self {
+            Self::Completed { .. } => Some("completed"),
+            Self::Compensated { .. } => Some("compensated"),
+            Self::Failed { .. } => Some("failed"),
+            Self::Stuck { .. } => Some("stuck"),
+            Self::Cancelled { .. } => Some("cancelled"),
+            _ => None,
+        }
+    }
+
     /// Whether the event belongs to a cancellation or a compensation.
     pub(crate) const fn is_undoing(&self) -> bool {
         matches!(

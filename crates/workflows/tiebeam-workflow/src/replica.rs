@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use tiebeam_log::{BatchingGuard, Group, Term};
-use tiebeam_wire::ClusterVersion;
+use tiebeam_wire::{ClusterVersion, GroupId};
 use tiebeam_world::ClusterClock;
 
 use crate::partition::Partition;
@@ -17,6 +17,11 @@ pub(crate) trait Replica: Clone + Send + Sync + 'static {
 
     /// The maximum time between reads of the wall clock, which may be set in the meantime.
     const ALARM_PAUSE_MAX: Duration = Duration::from_hours(1);
+
+    /// Returns the Raft group, for the log. A replica in a test kit has none.
+    fn group(&self) -> Option<GroupId> {
+        None
+    }
 
     /// Commits a command. After an error it may or may not be committed.
     fn propose(&self, command: Bytes) -> impl Future<Output = Result<Bytes, OutcomeUnknown>> + Send;
@@ -45,6 +50,10 @@ pub(crate) trait Replica: Clone + Send + Sync + 'static {
 
 impl Replica for Group<Partition> {
     type BatchingGuard = BatchingGuard;
+
+    fn group(&self) -> Option<GroupId> {
+        Some(self.id())
+    }
 
     async fn propose(&self, command: Bytes) -> Result<Bytes, OutcomeUnknown> {
         Self::propose(self, command).await.map_err(|e| OutcomeUnknown(e.to_string()))

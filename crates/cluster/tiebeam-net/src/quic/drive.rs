@@ -351,6 +351,8 @@ pub(super) fn send(socket: &dyn Socket, transmit: &Transmit, buffer: &[u8]) -> b
             true
         }
         Err(error) if error.kind() == std::io::ErrorKind::WouldBlock => false,
+        // The search for the path's MTU causes these.
+        Err(error) if error.raw_os_error() == Some(EMSGSIZE) => true,
         Err(error) => {
             tracing::debug!(to = %transmit.destination, %error, "datagram not sent");
             true
@@ -378,3 +380,6 @@ const BULK_BATCH_BYTES_MAX: usize = 63_000;
 const BULK_WINDOW_BYTES: u64 = 192 * 1024;
 /// How many times as many bytes a thread transfers in such batches before it yields.
 const BULK_YIELD_FACTOR: usize = 5;
+
+/// The system's error for a datagram that is larger than the interface's MTU.
+const EMSGSIZE: i32 = if cfg!(target_os = "linux") { 90 } else { 40 };

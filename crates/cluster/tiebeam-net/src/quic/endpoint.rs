@@ -662,7 +662,7 @@ impl Shared {
                 Some(Err(error)) if error.kind() == io::ErrorKind::WouldBlock => {}
                 // The error may belong to an earlier datagram that didn't reach its destination, which anybody can
                 // cause.
-                Some(Err(error)) => tracing::debug!(%error, "nothing received"),
+                Some(Err(error)) => tracing::trace!(%error, "nothing received"),
                 None => self.receiver_released.notified().await,
             }
             self.flush();

@@ -174,6 +174,7 @@ impl Replica {
     /// Lets a replica whose disk isn't known to be outdated take part as it did before its start, if it did.
     async fn continue_from_disk(&self, has_led: bool) {
         if self.store().takes_part() {
+            tracing::debug!(group = %self.id, peers = ?self.others(), "comparing the disk with the log of each peer");
             self.check_disk().await;
             self.takes_part.store(true, Ordering::Release);
             tracing::debug!(group = %self.id, "replica takes part with the log on its disk");

@@ -31,7 +31,7 @@ pub(crate) enum Refusal {
 
     #[error(transparent)]
     Excluded(#[from] Exclusion),
-    #[error("replica is empty and not a member yet")]
+    #[error("replica doesn't take part yet")]
     NotMember,
     #[error("replica was quiesced")]
     WasQuiesced,

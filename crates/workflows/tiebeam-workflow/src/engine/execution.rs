@@ -24,6 +24,7 @@ use tokio::sync::{mpsc, watch};
 use self::calls::RunningTask;
 use super::instance::InstanceArgs;
 use super::parked::{Parked, ParkedRun};
+use super::recorder::log_record;
 use crate::command::{Append, Command, Message, Refusal, Reply, Sleep};
 use crate::compaction::uncompacted_bytes;
 use crate::compensation::Request;
@@ -519,6 +520,8 @@ impl Runner {
             until_ms: self.execution.next_timer().map_or(i64::MAX, |(at_ms, _)| at_ms),
             seen: self.seen,
         });
+
+        log_record(&self.id, &events, sleep.as_ref());
 
         let after = self.position + u32::try_from(events.len()).expect("few events happen at once");
         let append = Append {

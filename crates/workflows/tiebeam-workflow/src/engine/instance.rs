@@ -123,6 +123,7 @@ impl InstanceArgs {
 /// Runs an instance from its journal until it ends or sleeps.
 pub(super) async fn run(mut args: Box<InstanceArgs>) -> Exit {
     args.clock.wait_while_pending().await;
+    tracing::debug!(instance = args.id, term = args.term, is_reload = args.is_reload, "instance starts or wakes");
 
     // An instance with a source is a deployed definition, which the interpreter runs. The rest is for Rust code.
     if let Some(source) = args.load.source.take() {

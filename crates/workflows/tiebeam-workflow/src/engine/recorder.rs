@@ -9,7 +9,7 @@ use tiebeam_wire::ClusterVersion;
 use tiebeam_world::ClusterClock;
 
 use super::unreadable::UnreadableValues;
-use crate::command::{Append, Reply};
+use crate::command::{Append, Reply, Sleep};
 use crate::event::Event;
 use crate::operation::Operation;
 use crate::proposer::{OutcomeUnknown, Proposer};
@@ -55,6 +55,8 @@ impl Recorder {
             return Box::pin(std::future::ready(Err(OutcomeUnknown(reason))));
         }
 
+        log_record(&self.id, &events, sleep.as_ref());
+
         let Self { term, node, .. } = *self;
         let id = self.id.clone();
         let at_ms = self.clock.now_ms();
@@ -66,6 +68,15 @@ impl Recorder {
             return Box::pin(std::future::ready(Err(OutcomeUnknown(reason))));
         }
         self.proposer.propose_operation(operation)
+    }
+}
+
+/// Logs a record that ends its instance or puts it to sleep.
+pub(super) fn log_record(instance: &str, events: &[Event], sleep: Option<&Sleep>) {
+    if let Some(ending) = events.last().and_then(Event::ending) {
+        tracing::debug!(instance, ending, "recording the end of the instance");
+    } else if let Some(sleep) = sleep {
+        tracing::debug!(instance, until_ms = sleep.until_ms, "instance sleeps until its timer or a message");
     }
 }
 

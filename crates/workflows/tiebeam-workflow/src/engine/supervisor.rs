@@ -141,7 +141,8 @@ impl<R: Replica> Actor for InstanceSupervisor<R> {
             ctx.spawn_task(send_failures(shared.replica.clone(), proposer.clone(), Arc::clone(sink)));
         }
 
-        tracing::info!(term, "this node leads a partition of workflows and runs its instances");
+        let group = shared.replica.group().map(tracing::field::display);
+        tracing::info!(group, term, "this node leads a partition of workflows and runs its instances");
         let dispatcher = shared.registry.dispatcher();
         if let Some(hosts) = dispatcher.hosts() {
             let changes = hosts.events().map_err(ExitReason::other)?;

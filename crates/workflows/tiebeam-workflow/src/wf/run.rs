@@ -371,7 +371,7 @@ impl Run {
                 Event::Completed { result }
             }
             Err(error) => {
-                tracing::debug!(instance = self.id, "workflow failed; its history has the error");
+                tracing::debug!(instance = self.id, "workflow's code has failed; its history has the error");
                 let text = truncate_error(error.to_string());
                 // Boxed, because few instances need this large future.
                 match (Box::pin(self.compensate()).await, error) {

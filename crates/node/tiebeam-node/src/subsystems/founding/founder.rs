@@ -190,7 +190,7 @@ impl Founder {
             self.probes.hold_founding();
             self.hold().rejoin_through(cores_with_log(&answers));
         } else if self.hold().is_held() {
-            tracing::debug!(?authority, "no member contradicts, so this core may found the cluster");
+            tracing::debug!(?authority, ?answers, "no member contradicts, so this core may found the cluster");
             self.probes.prepare_founding(&self.replicas).await;
             self.hold().release();
         }
