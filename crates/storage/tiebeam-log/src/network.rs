@@ -178,11 +178,11 @@ impl ReplicaClient {
         let meta: Meta = from_disk(reader.meta()).map_err(|error| unreadable_snapshot_error(&error))?;
         let bytes_total = reader.len();
         tracing::debug!(
-        group = %self.group,
-        follower = %self.target,
-        entries = meta.applied(),
-        bytes = bytes_total,
-        "sending a snapshot, because the follower needs entries that are purged"
+            group = %self.group,
+            follower = %self.target,
+            entries = meta.applied(),
+            bytes = bytes_total,
+            "sending a snapshot, because the follower needs entries that are purged"
         );
 
         let mut offset = 0;

@@ -282,8 +282,8 @@ impl RaftSnapshotBuilder<RaftTypes> for SnapshotBuilder {
             }
             Ok(None) => {
                 tracing::debug!(
-                group = %self.stored.group,
-                "snapshot skipped: the log before it is still needed, or the leader has sent a newer one"
+                    group = %self.stored.group,
+                    "snapshot skipped: the log before it is still needed, or the leader has sent a newer one"
                 );
                 self.progress.record_unneeded();
             }

@@ -131,13 +131,13 @@ impl Replica {
             answer.acknowledged.filter(|known| store.join_point().is_none_or(|join_point| known.entry >= join_point));
 
         tracing::debug!(
-        group = %self.id,
-        %peer,
-        own_last = own.last.map(|id| id.index()),
-        peers_last = answer.last.map(|id| id.index()),
-        peers_committed = answer.committed.map(|id| id.index()),
-        acknowledged = answer.acknowledged.map(|known| known.entry.index()),
-        "disk is compared with the log of a peer"
+            group = %self.id,
+            %peer,
+            own_last = own.last.map(|id| id.index()),
+            peers_last = answer.last.map(|id| id.index()),
+            peers_committed = answer.committed.map(|id| id.index()),
+            acknowledged = answer.acknowledged.map(|known| known.entry.index()),
+            "disk is compared with the log of a peer"
         );
         if let Some(lost) = lock(&self.disk_check).on_answer(peer, &answer, own) {
             tracing::warn!(

@@ -286,11 +286,11 @@ impl Replica {
         if chunk.offset == 0 {
             self.check_snapshot(&chunk.vote, chunk.meta.last_log_id).await?;
             tracing::debug!(
-            group = %self.id,
-            leader = %chunk.vote,
-            entries = chunk.meta.applied(),
-            bytes = chunk.bytes_total,
-            "receiving a snapshot"
+                group = %self.id,
+                leader = %chunk.vote,
+                entries = chunk.meta.applied(),
+                bytes = chunk.bytes_total,
+                "receiving a snapshot"
             );
         }
 
