@@ -22,7 +22,7 @@ use crate::{Finding, Tree};
 /// Checks all rules and returns what breaks them, by path and line.
 #[must_use]
 pub fn check(tree: &Tree) -> Vec<Finding> {
-    let rules = [
+    let rules: [fn(&Tree) -> Vec<Finding>; _] = [
         manifest::check,
         layers::check,
         cycles::check,
@@ -42,7 +42,12 @@ pub fn check(tree: &Tree) -> Vec<Finding> {
         machine::check,
     ];
 
-    let mut findings: Vec<Finding> = rules.iter().flat_map(|rule| rule(tree)).collect();
+    // Several rules parse all sources, so each gets a thread.
+    let mut findings: Vec<Finding> = std::thread::scope(|scope| {
+        let running = rules.map(|rule| scope.spawn(move || rule(tree)));
+        running.into_iter().flat_map(|rule| rule.join().expect("a rule has panicked")).collect()
+    });
+
     findings.sort();
     findings.dedup();
     findings
