@@ -146,7 +146,7 @@ const USUAL_REQUEST_BYTES_MAX: usize = 2 * 1024 * 1024;
 /// each further attempt would add a copy of it to the log.
 const LARGE_REQUEST_BYTES_PER_SECOND: usize = 256 * 1024;
 
-/// How many redirects to another leader a request follows without a pause. A forwarded one then fails.
+/// How many redirects in a row a request follows before it pauses. A forwarded one then fails.
 const REDIRECTS_MAX: u32 = 4;
 
 /// The pauses before the next replica is asked.
@@ -472,6 +472,7 @@ impl Client {
                 // The replica has named itself as the leader, or has no answer. It has done nothing.
                 Attempt::Redirected(_) | Attempt::Nothing => {
                     tracing::debug!(%group, node = ?to, ?kind, "replica names no other leader, asking the next");
+                    redirects = 0;
                     to = self.back_off_to_next(route, to, &mut round).await;
                 }
                 Attempt::Failed(failure) => {
@@ -491,6 +492,7 @@ impl Client {
                     previous_failure = Some(failure);
                     self.retries.fetch_add(1, Ordering::Relaxed);
                     was_tried_before = true;
+                    redirects = 0;
                     self.remember_leader(group, None);
                     to = self.back_off_to_next(route, to, &mut round).await;
                 }
