@@ -129,6 +129,13 @@ impl LayoutManager {
         self.current.borrow().revision
     }
 
+    /// Returns whether this node has read a stored layout. Until then it knows only the founders.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn knows_stored(&self) -> bool {
+        self.revision() > Revision(0)
+    }
+
     pub(crate) fn own_zone(&self) -> String {
         let me = self.cluster.members().into_iter().find(|member| member.node == self.cluster.node());
         me.map(|me| me.info.zone).unwrap_or_default()

@@ -120,7 +120,7 @@ impl Catalog {
         let Some(manager) = &self.layout else { return self.layout().await };
 
         // Until the first layout is stored, the manager knows no zones, and a majority could be placed in one.
-        if manager.may_found_over_zones() {
+        if !manager.knows_stored() && manager.may_found_over_zones() {
             self.read_layout().await?;
         }
         manager.latest().await.map_err(unreadable_layout)
