@@ -536,6 +536,9 @@ impl Source for AdminBackend {
         for subsystem in self.subsystems.iter() {
             subsystem.measure(scrape);
         }
+        if !cfg!(feature = "durable") {
+            crate::absent_metrics::measure(scrape);
+        }
     }
 
     fn pipelines(&self) -> Vec<PipelineView> {

@@ -36,6 +36,7 @@
 #[cfg(test)]
 extern crate self as tiebeam;
 
+mod absent_metrics;
 mod admin_backend;
 mod app;
 mod ballast;
