@@ -24,7 +24,7 @@ impl DecisionLog {
     /// Logs the nodes and deployments whose state differs from the last call. Does nothing while the level is off.
     pub(crate) fn log_states(&mut self, planner: &Planner) {
         if !tracing::enabled!(Level::DEBUG) {
-            // Whoever turns the level on later gets the state of everything.
+            // Forget the logged states, so that all are logged once when the level is turned on.
             *self = Self::default();
             return;
         }

@@ -13,7 +13,7 @@ use crate::foundation::Foundation;
 use crate::https::Https;
 use crate::subsystems::OtherCores;
 
-/// What a starting node has acquired on its machine.
+/// The resources that a starting node has acquired on its machine.
 pub(super) struct Machine {
     pub(super) claim: Claim,
     /// The socket of the admin API. It is bound, but nobody accepts connections yet.

@@ -113,7 +113,7 @@ pub struct TaskRequest {
     pub attempt: u64,
     /// The resource that does it.
     pub resource: Resource,
-    /// What the resource is called with, after `Parameters` or `Arguments` has applied.
+    /// The input of the resource, after `Parameters` or `Arguments` was applied.
     pub input: Value,
     /// The value of `$$.Task.Token` in the input, with which the task's outcome can be reported.
     pub token: Arc<str>,
