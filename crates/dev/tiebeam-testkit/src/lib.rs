@@ -22,7 +22,8 @@ mod process;
 mod site;
 #[cfg(feature = "node")]
 mod test_cluster;
-mod wait;
+
+pub use tiebeam_wait::{Wait, poll_until, until};
 
 pub use self::http::{http_body, http_request, http_request_async, http_send, http_status, scrape_metrics};
 #[cfg(feature = "node")]
@@ -36,4 +37,3 @@ pub use self::process::{Process, TIMEOUT, signal};
 pub use self::site::Site;
 #[cfg(feature = "node")]
 pub use self::test_cluster::TestCluster;
-pub use self::wait::{Wait, poll_until, until};

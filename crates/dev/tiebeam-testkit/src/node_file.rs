@@ -6,9 +6,9 @@ use std::path::PathBuf;
 use std::process::Output;
 
 use tiebeam_node::wire::Role;
+use tiebeam_wait::{Wait, poll_until};
 
 use crate::process::tiebeam_command;
-use crate::wait::{Wait, poll_until};
 
 /// The cluster's name in each [`NodeFile`].
 pub const CLUSTER: &str = "tests";

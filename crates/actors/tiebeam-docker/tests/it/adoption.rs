@@ -7,7 +7,7 @@ use tiebeam_actor::{ChildSpec, ExitReason, Supervisor, SupervisorSpec, System};
 use tiebeam_docker::{Container, ContainerHandle, Docker};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, BufReader};
 
-use crate::fixture::{Fixture, cli, eventually, get, inspect, soon, stop, successor, texts};
+use crate::fixture::{Fixture, WAIT, cli, get, inspect, soon, stop, successor, texts};
 
 /// Makes the test binary play the program that is killed.
 const OWNER_VARIABLE: &str = "TIEBEAM_TEST_OWNER";
@@ -33,7 +33,10 @@ async fn process_that_was_killed_adopts_its_container_and_supervises_it() {
     command.args(["process_that_was_killed_adopts", "--nocapture"]).env(OWNER_VARIABLE, &test.owner);
     let mut program = command.stdout(Stdio::piped()).kill_on_drop(true).spawn().unwrap();
     let mut output = BufReader::new(program.stdout.take().unwrap().take(1 << 20)).lines();
-    let id = eventually(async || Some(output.next_line().await.unwrap().unwrap().strip_prefix("started ")?.to_owned()))
+    let id = WAIT
+        .until_some("the id of the container", async || {
+            Some(output.next_line().await.unwrap().unwrap().strip_prefix("started ")?.to_owned())
+        })
         .await;
     let started_at = inspect(&id, "{{.State.StartedAt}}");
     program.kill().await.unwrap();
@@ -43,7 +46,7 @@ async fn process_that_was_killed_adopts_its_container_and_supervises_it() {
     let adopted = web.current().unwrap();
     assert_eq!((&adopted.id, adopted.is_adopted, inspect(&id, "{{.State.StartedAt}}")), (&id, true, started_at));
     assert_eq!(get(&adopted, "/print/adopted").await, "ok");
-    eventually(async || (texts(&web) == ["listening", "adopted"]).then_some(())).await;
+    WAIT.until_true("the output after the adoption", || texts(&web) == ["listening", "adopted"]).await;
     cli(&["kill", &id]);
     assert_eq!(get(&successor(&web, &adopted).await, "/health").await, "ok");
     stop(&supervisor).await;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use tiebeam_actor::{ExitReason, Supervisor, SupervisorSpec};
 use tiebeam_docker::{Container, ContainerExit, HealthCheck};
 
-use crate::fixture::{Fixture, cli, eventually, get, inspect, soon, stop, successor, texts, try_get};
+use crate::fixture::{Fixture, WAIT, cli, get, inspect, soon, stop, successor, texts, try_get};
 
 const HOUR: Duration = Duration::from_secs(3600);
 
@@ -125,7 +125,7 @@ async fn killed_actor_takes_its_container_with_it_before_the_successor_starts() 
     assert!(second.id != first.id && !second.is_adopted);
     assert_eq!(get(&second, "/health").await, "ok");
     test.system.exit(actor.pid(), ExitReason::Kill);
-    eventually(async || test.list("container").is_empty().then_some(())).await;
+    WAIT.until_true("no container is left", || test.list("container").is_empty()).await;
 }
 
 #[tokio::test]
@@ -146,5 +146,5 @@ async fn removed_network_is_created_again() {
     let Some(test) = Fixture::new() else { return };
     test.supervise(SupervisorSpec::one_for_one().child(test.docker.network(test.name("net")).child())).await;
     cli(&["network", "rm", &test.name("net")]);
-    eventually(async || (test.list("network") == ["net"]).then_some(())).await;
+    WAIT.until_true("only the network is left", || test.list("network") == ["net"]).await;
 }

@@ -6,10 +6,13 @@ use std::time::Duration;
 
 use tiebeam_actor::{Actor, Addr, ExitReason, Supervisor, SupervisorSpec, System};
 use tiebeam_docker::{Container, ContainerHandle, ContainerSpec, Docker, Running};
+use tiebeam_wait::Wait;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 const PATIENCE: Duration = Duration::from_secs(120);
+
+pub(crate) const WAIT: Wait = Wait::secs(PATIENCE.as_secs()).every_ms(50);
 
 pub(crate) struct Fixture {
     /// Also the beginning of the names of all objects of the test.
@@ -108,20 +111,8 @@ pub(crate) async fn soon<T>(future: impl Future<Output = T>) -> T {
     tiebeam_world::timeout(PATIENCE, future).await.unwrap()
 }
 
-pub(crate) async fn eventually<T>(mut check: impl AsyncFnMut() -> Option<T>) -> T {
-    soon(async {
-        loop {
-            if let Some(found) = check().await {
-                return found;
-            }
-            tiebeam_world::sleep(Duration::from_millis(50)).await;
-        }
-    })
-    .await
-}
-
 pub(crate) async fn successor(handle: &ContainerHandle, of: &Running) -> Running {
-    eventually(async || handle.current().filter(|running| running.id != of.id)).await
+    WAIT.until_some("the next container", async || handle.current().filter(|running| running.id != of.id)).await
 }
 
 pub(crate) async fn try_get(address: SocketAddr, path: &str) -> Option<String> {
@@ -134,7 +125,7 @@ pub(crate) async fn try_get(address: SocketAddr, path: &str) -> Option<String> {
 
 /// Repeats the request until the server listens.
 pub(crate) async fn get(running: &Running, path: &str) -> String {
-    eventually(async || try_get(running.address.unwrap(), path).await).await
+    WAIT.until_some("the server answers", async || try_get(running.address.unwrap(), path).await).await
 }
 
 pub(crate) fn texts(handle: &ContainerHandle) -> Vec<String> {

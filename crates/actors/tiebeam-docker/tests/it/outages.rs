@@ -3,7 +3,7 @@
 use tiebeam_actor::{ExitReason, SupervisorSpec};
 use tiebeam_docker::{Container, ContainerExit, Docker};
 
-use crate::fixture::{Fixture, cli, eventually, get, inspect, soon, stop, successor, texts};
+use crate::fixture::{Fixture, WAIT, cli, get, inspect, soon, stop, successor, texts};
 use crate::proxy::{Proxy, Treatment};
 
 #[tokio::test]
@@ -13,13 +13,17 @@ async fn container_that_outlives_an_outage_stays_and_each_line_arrives_once() {
     let (actor, web) = test.start(test.server_of(&Docker::new(proxy.socket(), &test.owner), "web")).await;
     let running = web.current().unwrap();
     get(&running, "/print/before").await;
-    eventually(async || (texts(&web).len() == 2 && proxy.count("/events") == 1).then_some(())).await;
+    WAIT.until_true("two lines and a request for events", || texts(&web).len() == 2 && proxy.count("/events") == 1)
+        .await;
     proxy.stop().await;
     get(&running, "/print/during").await;
     assert!(web.usage().await.unwrap_err().is_retryable());
     proxy.start();
     get(&running, "/print/after").await;
-    eventually(async || (texts(&web).len() >= 4 && proxy.count("/events") == 2).then_some(())).await;
+    WAIT.until_true("four lines and a second request for events", || {
+        texts(&web).len() >= 4 && proxy.count("/events") == 2
+    })
+    .await;
     assert_eq!(texts(&web), ["listening", "before", "during", "after"]);
     assert_eq!((test.system.is_alive(actor.pid()), web.current()), (true, Some(running)));
 }
@@ -49,7 +53,7 @@ async fn end_is_noticed_without_any_event() {
     let proxy = Proxy::new(|line| if line.contains("/events") { Treatment::Ignore } else { Treatment::Forward(line) });
     let (actor, web) = test.start(test.server_of(&Docker::new(proxy.socket(), &test.owner), "web")).await;
     let end = test.system.wait(actor.pid());
-    eventually(async || (proxy.count("/events") == 1).then_some(())).await;
+    WAIT.until_true("a request for events", || proxy.count("/events") == 1).await;
     cli(&["rm", "--force", &web.current().unwrap().id]);
     assert_eq!(soon(end).await, ExitReason::Other(format!("container {}: removed from the engine", test.name("web"))));
 }
@@ -63,7 +67,7 @@ async fn container_that_was_stopped_during_an_outage_is_removed_afterwards() {
     stop(&actor).await;
     assert_eq!(test.list("container"), ["web"]);
     proxy.start();
-    eventually(async || test.list("container").is_empty().then_some(())).await;
+    WAIT.until_true("no container is left", || test.list("container").is_empty()).await;
 }
 
 #[tokio::test]

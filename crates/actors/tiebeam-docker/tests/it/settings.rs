@@ -3,7 +3,7 @@
 use futures::StreamExt;
 use tiebeam_docker::{Container, Docker, LogStream};
 
-use crate::fixture::{Fixture, cli, eventually, get, inspect, soon, stop, texts};
+use crate::fixture::{Fixture, WAIT, cli, get, inspect, soon, stop, texts};
 use crate::proxy::{Proxy, Treatment};
 
 #[tokio::test]
@@ -26,9 +26,13 @@ async fn usage_shows_a_busy_container_within_its_limit() {
     let (actor, web) = test.start(test.server("web").cpus(0.1).memory(64 << 20)).await;
     let running = web.current().unwrap();
     assert_eq!(inspect(&running.id, "{{.HostConfig.NanoCpus}}"), "100000000");
-    eventually(async || (web.usage().await.unwrap().cpus < 0.01).then_some(())).await;
+    WAIT.until("the container is idle", async || web.usage().await.unwrap().cpus < 0.01).await;
     get(&running, "/spin").await;
-    let busy = eventually(async || Some(web.usage().await.unwrap()).filter(|usage| usage.cpus > 0.05)).await;
+    let busy = WAIT
+        .until_some("the container is busy", async || {
+            Some(web.usage().await.unwrap()).filter(|usage| usage.cpus > 0.05)
+        })
+        .await;
     assert!(busy.cpus < 0.2 && (1..64 << 20).contains(&busy.memory_bytes), "{busy:?}");
     stop(&actor).await;
     assert_eq!(web.usage().await.unwrap_err().to_string(), format!("the container {} doesn't run", test.name("web")));
@@ -59,7 +63,7 @@ async fn subscriber_receives_both_streams_and_all_parts_of_a_long_line() {
     get(&web.current().unwrap(), "/complain/trouble").await;
     assert_eq!(soon(lines.next()).await, Some((LogStream::Stderr, "trouble".to_owned())));
     get(&web.current().unwrap(), &format!("/print/{}end", "x".repeat(16 * 1024))).await;
-    eventually(async || (texts(&web).len() == 4).then_some(())).await;
+    WAIT.until_true("four lines of output", || texts(&web).len() == 4).await;
     assert_eq!(texts(&web)[2..], ["x".repeat(4096), "end".to_owned()]);
 }
 

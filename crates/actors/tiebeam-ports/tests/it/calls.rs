@@ -22,7 +22,7 @@ async fn a_late_answer_does_not_reach_the_next_caller() {
         assert_eq!(port.request(r#"late="$late $id""#, SHORT).await, Err(PortError::Call(CallError::Timeout)));
     }
     let busy = observer.status().busy;
-    eventually(|| observer.status().busy > busy).await;
+    WAIT.until_true("the port is busy", || observer.status().busy > busy).await;
     let answer_late = "for call in $late; do echo reply $call first; done; reply second";
     assert_eq!(port.request(answer_late, LONG).await.unwrap(), "second");
     let status = observer.status();
@@ -97,11 +97,11 @@ async fn calls_beyond_the_limit_wait_in_the_mailbox() {
     for _ in 0..5 {
         port.cast(Request("hi".into())).await;
     }
-    eventually(|| observer.status().calls_in_flight >= 2).await;
+    WAIT.until_true("two calls are in flight", || observer.status().calls_in_flight >= 2).await;
     assert_eq!(port.call(Message("behind".into())).timeout(SHORT).await, Err(CallError::Timeout));
     assert_eq!(observer.status().calls_in_flight, 2);
     system.exit(port.pid(), ExitReason::Kill);
-    eventually(|| observer.status().calls_in_flight == 0).await;
+    WAIT.until_true("no call is in flight", || observer.status().calls_in_flight == 0).await;
 }
 
 #[tokio::test]

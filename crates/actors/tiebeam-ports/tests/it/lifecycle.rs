@@ -55,7 +55,7 @@ async fn the_program_gets_only_its_own_variables_if_asked() {
     let config = PortConfig::new("/usr/bin/env").env("KEY", "secret").without_inherited_env();
     assert!(!format!("{config:?}").contains("secret"));
     let (_, _, observer) = start(config).await;
-    eventually(|| observer.status().last_exit.is_some()).await;
+    WAIT.until_true("the program has exited", || observer.status().last_exit.is_some()).await;
     assert_eq!(lines(&observer), ["KEY=secret", "PYTHONUNBUFFERED=1"]);
 }
 
@@ -64,7 +64,7 @@ async fn a_stop_closes_the_input_first_and_lets_calls_finish() {
     let script = r#"read -r _ id _; cat; echo "reply $id finished""#;
     let (_, port, observer) = start(shell(script).protocol(Protocol::Lines).stop_timeout(LONG)).await;
     let stop = async {
-        eventually(|| observer.status().calls_in_flight == 1).await;
+        WAIT.until_true("the call is in flight", || observer.status().calls_in_flight == 1).await;
         port.stop(ExitReason::Shutdown).await
     };
     assert_eq!(tokio::join!(port.request("hi", LONG), stop), (Ok("finished".into()), Ok(ExitReason::Shutdown)));

@@ -16,9 +16,12 @@ use std::time::Duration;
 
 use tiebeam_actor::{Addr, System};
 use tiebeam_ports::{Port, PortConfig, PortObserver, Protocol};
+use tiebeam_wait::Wait;
 
 /// Expires only if a test fails.
 const LONG: Duration = Duration::from_secs(120);
+
+const WAIT: Wait = Wait::secs(LONG.as_secs()).every_ms(5);
 
 /// For timeouts that are meant to expire.
 const SHORT: Duration = Duration::from_millis(50);
@@ -46,13 +49,4 @@ async fn start(config: PortConfig) -> (System, Addr<Port>, PortObserver) {
 
 fn lines(observer: &PortObserver) -> Vec<String> {
     observer.lines_after(0).into_iter().map(|line| line.text).collect()
-}
-
-async fn eventually(mut holds: impl FnMut() -> bool) {
-    let poll = async {
-        while !holds() {
-            tiebeam_world::sleep(Duration::from_millis(5)).await;
-        }
-    };
-    tiebeam_world::timeout(LONG, poll).await.expect("the condition holds in time");
 }

@@ -81,7 +81,7 @@ async fn a_receiver_and_a_program_that_wait_for_each_other_end_the_port() {
 #[tokio::test]
 async fn without_a_protocol_both_streams_are_logged() {
     let (_, _, observer) = start(shell("cat; echo out; printf err >&2")).await;
-    eventually(|| observer.status().last_exit.is_some()).await;
+    WAIT.until_true("the program has exited", || observer.status().last_exit.is_some()).await;
     let mut lines: Vec<_> = observer.lines_after(0).into_iter().map(|line| (line.text, line.stream)).collect();
     lines.sort_by(|a, b| a.0.cmp(&b.0));
     assert_eq!(lines, [("err".to_owned(), OutputStream::Stderr), ("out".to_owned(), OutputStream::Stdout)]);

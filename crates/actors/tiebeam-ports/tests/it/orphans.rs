@@ -78,7 +78,7 @@ async fn a_crashed_program_leaves_no_process_or_zombie() {
 async fn a_killed_port_leaves_no_process_or_zombie() {
     let (system, port, pids) = start_family().await;
     system.exit(port.pid(), ExitReason::Kill);
-    eventually(|| !pids.iter().any(exists)).await;
+    WAIT.until_true("the processes are gone", || !pids.iter().any(exists)).await;
 }
 
 #[tokio::test]
@@ -126,7 +126,7 @@ async fn sigkill_of_the_node_kills_the_program_and_its_child() {
     node.wait().unwrap();
     for pid in pids {
         let mut signal = None;
-        eventually(|| {
+        WAIT.until_true("the process has ended", || {
             signal = waitpid(Some(pid), WaitOptions::NOHANG).unwrap().map(|(_, status)| status.terminating_signal());
             signal.is_some()
         })

@@ -25,10 +25,10 @@ async fn a_daemon_ends_with_its_own_program_and_the_reason_says_so() {
     let (_second_system, second, second_daemon) = worker_with_daemon().await;
     let error = first.request("exit 0", LONG).await.unwrap_err().to_string();
     assert!(error.ends_with("it must stay in the foreground"), "{error}");
-    eventually(|| !is_running(&first_daemon)).await;
+    WAIT.until_true("the first daemon has ended", || !is_running(&first_daemon)).await;
     assert!(is_running(&second_daemon));
     second.stop(ExitReason::Shutdown).await.unwrap();
-    eventually(|| !is_running(&second_daemon)).await;
+    WAIT.until_true("the second daemon has ended", || !is_running(&second_daemon)).await;
 }
 
 #[tokio::test]

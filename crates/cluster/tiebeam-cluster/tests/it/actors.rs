@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use tiebeam_actor::{Actor, Addr, CallError, Ctx, ExitReason, Handler, Info, MessageTable, Offer, Pid, SpawnError};
 use tiebeam_wire::{Incarnation, Role};
 
-use crate::host::{Host, all_joined, config, soon, until};
+use crate::host::{Host, WAIT, all_joined, config, soon};
 
 /// Records the received numbers in order.
 #[derive(Default)]
@@ -155,7 +155,7 @@ async fn full_mailbox_holds_senders_of_another_node_back_until_it_has_room() {
     let remote = one.system.addr::<Ledger>(pid);
     two.system.suspend(pid).await.unwrap();
     let is_full = || (0..100).any(|_| remote.try_cast(Note(1)) == Err(CallError::Overloaded));
-    until("the mailbox to be known as full", is_full).await;
+    WAIT.until_true("the mailbox to be known as full", is_full).await;
     let resumed = soon("a cast", async { tokio::join!(remote.cast(Note(2)), two.system.resume(pid)).1 });
     resumed.await.unwrap();
     let noted = read(&remote).await.unwrap();
@@ -170,9 +170,12 @@ async fn exit_of_an_actor_is_reported_to_another_node() {
     let recording = watch(&one, pid).await;
     assert_eq!(read(&one.system.addr(pid)).await.unwrap(), [0; 0]);
     // The watcher's signals use another lane than the call, so wait until they have arrived.
-    until("the monitor to arrive", || two.system.process_info(pid).is_some_and(|info| !info.links.is_empty())).await;
+    WAIT.until_true("the monitor to arrive", || {
+        two.system.process_info(pid).is_some_and(|info| !info.links.is_empty())
+    })
+    .await;
     two.system.exit(pid, ExitReason::Kill);
-    until("the link and the monitor to fire", || recording.lock().unwrap().len() == 2).await;
+    WAIT.until_true("the link and the monitor to fire", || recording.lock().unwrap().len() == 2).await;
     let mut recording = recording.lock().unwrap().clone();
     recording.sort_by_key(|(what, _)| *what);
     assert_eq!(recording, [("down", ExitReason::Killed), ("exit", ExitReason::Killed)]);
@@ -186,7 +189,7 @@ async fn loss_of_a_node_ends_links_monitors_and_calls_once() {
     let remote = one.system.addr::<Ledger>(pid);
     read(&remote).await.unwrap();
     drop(two);
-    until("the link and the monitor to fire", || recording.lock().unwrap().len() == 2).await;
+    WAIT.until_true("the link and the monitor to fire", || recording.lock().unwrap().len() == 2).await;
     assert_eq!(read(&remote).await, Err(CallError::NoConnection));
     let mut recording = recording.lock().unwrap().clone();
     recording.sort_by_key(|(what, _)| *what);
@@ -210,7 +213,7 @@ async fn actor_is_started_found_and_stopped_on_another_node() {
     let recording = watch(&one, ledger.pid()).await;
     let ended = soon("the end", ledger.stop(ExitReason::Shutdown)).await;
     assert_eq!(ended, Ok(ExitReason::Shutdown));
-    until("the link and the monitor to fire", || recording.lock().unwrap().len() == 2).await;
+    WAIT.until_true("the link and the monitor to fire", || recording.lock().unwrap().len() == 2).await;
     let not_offered = SpawnError::NotOffered { node: one.node(), offer: "ledger" };
     assert_eq!(two.system.spawn_on(one.node(), &LEDGER, ()).await, Err(not_offered));
 }
@@ -223,9 +226,12 @@ async fn oversized_reply_fails_the_call_and_oversized_exit_reason_is_truncated()
     let remote = one.system.addr::<Ledger>(pid);
     let recording = watch(&one, pid).await;
     assert_eq!(soon("an answer", remote.call(Inflate).into_future()).await, Err(CallError::Unanswered));
-    until("the monitor to arrive", || two.system.process_info(pid).is_some_and(|info| !info.links.is_empty())).await;
+    WAIT.until_true("the monitor to arrive", || {
+        two.system.process_info(pid).is_some_and(|info| !info.links.is_empty())
+    })
+    .await;
     two.system.exit(pid, ExitReason::Other("x".repeat(17 << 20)));
-    until("the link and the monitor to fire", || recording.lock().unwrap().len() == 2).await;
+    WAIT.until_true("the link and the monitor to fire", || recording.lock().unwrap().len() == 2).await;
     let reason = ExitReason::Other("x".repeat(64 << 10));
     assert!(recording.lock().unwrap().iter().all(|(_, recording)| *recording == reason));
 }
@@ -242,7 +248,7 @@ async fn pid_of_an_earlier_incarnation_is_invalid() {
     again.net.incarnation = Incarnation(2);
     let two = two.restart(again).await;
     let fresh = ledger(&two).await;
-    until("the new incarnation to be up", || {
+    WAIT.until_true("the new incarnation to be up", || {
         one.cluster.members()[1].incarnation == Incarnation(2) && one.cluster.members()[1].live
     })
     .await;

@@ -4,7 +4,7 @@ use tiebeam_cluster::MemberEvent;
 use tiebeam_net::DenyListEntry;
 use tiebeam_wire::{NodeId, Role};
 
-use crate::host::{Host, all_joined, is_quiet, net, next, soon, until};
+use crate::host::{Host, WAIT, all_joined, is_quiet, net, next, soon};
 
 /// Rotating a certificate breaks no link or monitor, because no member goes down.
 #[tokio::test(flavor = "multi_thread")]
@@ -37,7 +37,7 @@ async fn revoked_member_goes_down_and_stays_down() {
     }
     assert_eq!(next(&mut at_one).await, "down n2 i1");
     let live = |host: &Host| host.cluster.members().iter().filter(|member| member.live).count();
-    until("the revoked node to be alone", || live(&two) == 1).await;
+    WAIT.until_true("the revoked node to be alone", || live(&two) == 1).await;
     // Restart the same node with a new incarnation.
     let mut config = crate::host::config(2, Role::Core, &[one.address()]);
     config.net = net(2, 2, Role::Core);
@@ -51,7 +51,7 @@ async fn revoked_member_goes_down_and_stays_down() {
 
 /// Waits until all `hosts` are connected to each other, and not to `out`.
 async fn all_joined_without(hosts: &[&Host], out: NodeId) {
-    until("all other nodes to be connected", || {
+    WAIT.until_true("all other nodes to be connected", || {
         hosts.iter().all(|host| {
             let live = host.cluster.members().into_iter().filter(|member| member.live && member.node != out);
             live.count() == hosts.len()

@@ -13,7 +13,7 @@ use tiebeam_cluster::pubsub::Published;
 use tiebeam_cluster::{Config, EdgeTopology, Group, Reach, RequestError, Service};
 use tiebeam_wire::{Incarnation, NodeId, Role};
 
-use crate::host::{Host, all_joined, config, is_quiet, next, soon, until};
+use crate::host::{Host, WAIT, all_joined, config, is_quiet, next, soon};
 use crate::recorder::{Record, RecordAndCount, Recorder, Recording, spawn_recorder};
 
 /// Cores and edges that all see each other. Node ids start at 1 for cores; the ids of edges follow.
@@ -63,7 +63,7 @@ async fn join_recorder(host: &Host) -> Recording {
 }
 
 async fn wait_for_members(host: &Host, members: usize) {
-    until("the members of the group to be seen", || room(host).members().len() == members).await;
+    WAIT.until_true("the members of the group to be seen", || room(host).members().len() == members).await;
 }
 
 /// Calls an actor on another node.
@@ -186,12 +186,12 @@ async fn failed_dial_to_an_edge_is_reported_once_as_no_connection() {
     });
     let (called, requested) = tokio::join!(call_remote(&two, &remote, 1), requested);
     assert_eq!((called, requested), (Err(CallError::NoConnection), Err(RequestError::Unreachable(NodeId(3)))));
-    until("the link and the monitor to fire", || signals.lock().unwrap().len() == 2).await;
+    WAIT.until_true("the link and the monitor to fire", || signals.lock().unwrap().len() == 2).await;
     assert_eq!(reach(&two, 3), Some(Reach::ThroughCores), "the edge is still a member");
     let local = spawn_recorder(&two).await.0.pid();
     let dialling = three.system.addr::<Recorder>(local);
     assert_eq!(call_remote(&three, &dialling, 2).await, Ok(1));
-    until("the two to be connected", || reach(&two, 3) == Some(Reach::Connected)).await;
+    WAIT.until_true("the two to be connected", || reach(&two, 3) == Some(Reach::Connected)).await;
     assert_eq!(call_remote(&two, &remote, 3).await, Ok(1));
     recording.wait_for(&["3".to_owned()]).await;
     let mut signals = signals.lock().unwrap().clone();
@@ -233,7 +233,7 @@ async fn edges_replicate_and_publish_through_cores_without_connecting() {
     let (actor, _) = spawn_recorder(three).await;
     three.cluster.names().register("clerk", &actor, OnConflict::Exit).unwrap();
     three.cluster.presence().topic("lobby").track("ann", &actor, &"here").unwrap();
-    until("the name and the presence to be seen", || {
+    WAIT.until_true("the name and the presence to be seen", || {
         let lobby = five.cluster.presence().topic("lobby").list();
         five.cluster.names().whereis("clerk") == Some(actor.pid()) && lobby.len() == 1
     })
@@ -243,7 +243,7 @@ async fn edges_replicate_and_publish_through_cores_without_connecting() {
     let mut readers = [topic.stream(100).unwrap(), five.cluster.pubsub().topic::<u64>("prices").stream(100).unwrap()];
     let prices = three.cluster.pubsub().topic::<u64>("prices");
     let all = Published { here: 0, missed_here: 0, nodes: 2, missed_nodes: 0 };
-    until("both to be known as subscribers", || prices.publish(&0) == all).await;
+    WAIT.until_true("both to be known as subscribers", || prices.publish(&0) == all).await;
     (1..=published).for_each(|price| assert_eq!(prices.publish(&price), all));
     for reader in &mut readers {
         let mut last = 0;
@@ -263,7 +263,7 @@ async fn edges_of_a_full_mesh_connect_eagerly() {
     let mesh = |node| Config { edges: EdgeTopology::FullMesh, ..config(node, Role::Edge, &[one.address()]) };
     let two = Host::start(mesh(2)).await.unwrap();
     let three = Host::start(mesh(3)).await.unwrap();
-    until("the edges to be connected", || {
+    WAIT.until_true("the edges to be connected", || {
         reach(&two, 3) == Some(Reach::Connected) && reach(&three, 2) == Some(Reach::Connected)
     })
     .await;
@@ -323,5 +323,5 @@ async fn edges_without_a_direct_route_are_relayed_by_a_core() {
     assert_eq!(call_remote(three, &remote, 2).await, Ok(2));
     recording.wait_for(&["1", "2"].map(String::from)).await;
     drop(edges.remove(1));
-    until("the link and the monitor to fire", || signals.lock().unwrap().len() == 2).await;
+    WAIT.until_true("the link and the monitor to fire", || signals.lock().unwrap().len() == 2).await;
 }

@@ -7,7 +7,7 @@ use tiebeam_cluster::{ClusterRegistryError, Group};
 use tiebeam_net::DenyList;
 use tiebeam_wire::{Incarnation, Role};
 
-use crate::host::{Host, all_joined, config, next, soon, until};
+use crate::host::{Host, WAIT, all_joined, config, next, soon};
 use crate::recorder::{Record, Recorder, group_event, spawn_recorder};
 use crate::split::Pair;
 
@@ -20,7 +20,7 @@ fn pids(members: &[Addr<Recorder>]) -> Vec<Pid> {
 }
 
 async fn wait_for_members(host: &Host, expected: &[Pid]) {
-    until("the members to be seen", || pids(&room(host).members()) == expected).await;
+    WAIT.until_true("the members to be seen", || pids(&room(host).members()) == expected).await;
 }
 
 async fn next_event(events: &mut GroupEvents) -> String {
@@ -62,7 +62,7 @@ async fn members_of_all_nodes_are_seen_as_often_as_they_joined() {
     );
     room(&one).leave(&a).unwrap();
     room(&two).leave(&b).unwrap();
-    until("the group to be gone", || one.cluster.groups().scope("chat").groups().is_empty()).await;
+    WAIT.until_true("the group to be gone", || one.cluster.groups().scope("chat").groups().is_empty()).await;
 }
 
 /// The group removes actors that have ended.
@@ -80,7 +80,10 @@ async fn actor_that_ends_leaves_all_its_groups() {
     wait_for_members(&two, &[a.pid(), a.pid(), b.pid()]).await;
     one.system.exit(a.pid(), ExitReason::Kill);
     wait_for_members(&two, &[b.pid()]).await;
-    until("the other group", || pids(&two.cluster.groups().group::<Recorder>("other").members()) == [b.pid()]).await;
+    WAIT.until_true("the other group", || {
+        pids(&two.cluster.groups().group::<Recorder>("other").members()) == [b.pid()]
+    })
+    .await;
     one.system.wait(a.pid()).await;
     assert_eq!(room(&one).join(&a), Err(ClusterRegistryError::NoProc { pid: a.pid() }));
 }
@@ -171,7 +174,7 @@ async fn monitors_receive_current_members_and_each_change_once() {
     expected.extend([format!("room +1 {}", b.pid()), format!("aside +1 {}", b.pid())]);
     recording.wait_for(&expected).await;
     two.system.exit(b.pid(), ExitReason::Kill);
-    until("both leaves", || recording.all().len() == 5).await;
+    WAIT.until_true("both leaves", || recording.all().len() == 5).await;
     monitoring.stop();
     let left = recording.all().split_off(3);
     assert!(left.contains(&format!("room -1 {}", b.pid())) && left.contains(&format!("aside -1 {}", b.pid())));
@@ -213,13 +216,15 @@ async fn member_with_a_full_mailbox_misses_a_broadcast_without_blocking_others()
     one.system.suspend(slow.pid()).await.unwrap();
     let mailbox_capacity = tiebeam_actor::SystemConfig::default().mailbox_messages_max as usize;
     for number in 0..mailbox_capacity {
-        until("the fast member to have room", || recording.all().len() + 100 > number).await;
+        WAIT.until_true("the fast member to have room", || recording.all().len() + 100 > number).await;
         assert_eq!(room(&one).broadcast(Record(0)), Broadcast { here: 2, ..Broadcast::default() });
     }
-    until("the fast member to receive all messages", || recording.all().len() == mailbox_capacity).await;
+    WAIT.until_true("the fast member to receive all messages", || recording.all().len() == mailbox_capacity).await;
     assert_eq!(room(&one).broadcast(Record(1)), Broadcast { here: 1, missed_here: 1, ..Broadcast::default() });
-    until("the fast member to receive the last message", || recording.all().last().is_some_and(|last| last == "1"))
-        .await;
+    WAIT.until_true("the fast member to receive the last message", || {
+        recording.all().last().is_some_and(|last| last == "1")
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -241,8 +246,8 @@ async fn removed_node_is_forgotten_for_good() {
     one.cluster.forget(two.node()).unwrap();
     assert_eq!(pids(&room(&one).members()), []);
     one.cluster.deny(DenyList::default());
-    until("the removed node to be refused", || one.cluster.members().len() == 1).await;
-    until("the removed node to be disconnected", || {
+    WAIT.until_true("the removed node to be refused", || one.cluster.members().len() == 1).await;
+    WAIT.until_true("the removed node to be disconnected", || {
         two.cluster.members().iter().filter(|member| member.live).count() == 1
     })
     .await;
@@ -258,11 +263,11 @@ async fn actors_of_a_node_that_drains_are_not_found_and_still_answer() {
     room(&two).join(&b).unwrap();
     one.cluster.names().register("clerk", &a, OnConflict::Exit).unwrap();
     wait_for_members(&two, &[a.pid(), b.pid()]).await;
-    until("the name to be seen", || two.cluster.names().whereis("clerk").is_some()).await;
+    WAIT.until_true("the name to be seen", || two.cluster.names().whereis("clerk").is_some()).await;
     one.cluster.drain();
     wait_for_members(&one, &[b.pid()]).await;
     wait_for_members(&two, &[b.pid()]).await;
-    until("the name to be gone", || two.cluster.names().whereis("clerk").is_none()).await;
+    WAIT.until_true("the name to be gone", || two.cluster.names().whereis("clerk").is_none()).await;
     assert_eq!(room(&one).join(&a), Err(ClusterRegistryError::Draining));
     two.system.addr::<Recorder>(a.pid()).cast(Record(7)).await;
     recording.wait_for(&["7".to_owned()]).await;

@@ -10,6 +10,7 @@ use tiebeam_actor::System;
 use tiebeam_cluster::{Cluster, Config, MemberEvent, MemberEvents, StartError, Voters};
 use tiebeam_net::ca::Authority;
 use tiebeam_net::{Cookie, Credentials, Identity};
+use tiebeam_wait::Wait;
 use tiebeam_wire::{Incarnation, NodeId, Role};
 use tokio::runtime::Runtime;
 
@@ -100,7 +101,7 @@ impl Host {
     /// have refused still counts while it closes.
     pub(crate) async fn wait_for_connections(&self, count: usize) {
         let what = format!("{} to have {count} connections", self.node());
-        until(&what, || self.cluster.connection_count() == count).await;
+        WAIT.until_true(&what, || self.cluster.connection_count() == count).await;
     }
 
     /// Runs `work` on the node's runtime.
@@ -148,18 +149,10 @@ impl SpawnHere for Runtime {
 /// How long tests wait for an expected event. It is much longer than necessary.
 const WAIT_MAX: Duration = Duration::from_secs(30);
 
+pub(crate) const WAIT: Wait = Wait::secs(WAIT_MAX.as_secs()).every_ms(5);
+
 pub(crate) async fn soon<T>(what: &str, future: impl Future<Output = T>) -> T {
     tiebeam_world::timeout(WAIT_MAX, future).await.unwrap_or_else(|_| panic!("timed out waiting for {what}"))
-}
-
-/// Waits until `condition` holds.
-pub(crate) async fn until(what: &str, condition: impl Fn() -> bool) {
-    soon(what, async {
-        while !condition() {
-            tiebeam_world::sleep(Duration::from_millis(5)).await;
-        }
-    })
-    .await;
 }
 
 /// Returns the next event in short form: `up n2 i1`, `down n2 i1` or `end`.
@@ -178,7 +171,7 @@ pub(crate) fn is_quiet(events: &mut MemberEvents) -> bool {
 
 /// Waits until all `hosts` are connected to each other.
 pub(crate) async fn all_joined(hosts: &[&Host]) {
-    until("all nodes to be connected", || {
+    WAIT.until_true("all nodes to be connected", || {
         hosts.iter().all(|host| {
             let live = host.cluster.members().into_iter().filter(|member| member.live).count();
             live == hosts.len()

@@ -15,7 +15,7 @@ use tiebeam_wire::{Incarnation, NodeId, Role};
 use tiebeam_world::{lock, sleep};
 use tokio::sync::mpsc;
 
-use crate::host::{is_quiet, net, next, until};
+use crate::host::{WAIT, is_quiet, net, next};
 
 /// Longer than any timeout of a connection.
 pub(crate) const SETTLE: Duration = Duration::from_secs(6);
@@ -274,7 +274,7 @@ async fn node_that_cannot_join_reports_the_small_mtu() {
     let [.., edge] = network.start(|_| {}).await;
     assert_eq!(faults(&edge), ["4>1 broken, mtu", "4>2 broken, mtu", "4>3 broken, mtu"]);
     network.heal();
-    until("the faults to end", || faults(&edge).is_empty()).await;
+    WAIT.until_true("the faults to end", || faults(&edge).is_empty()).await;
 }
 
 /// Waits until the links from `node` that it calls lossy are in these states.
@@ -338,7 +338,7 @@ async fn shutdown_is_announced_through_the_relay() {
     network.limit(1, 4, 0);
     let [core, _, _, edge] = network.start(|_| {}).await;
     edge.shutdown().await;
-    until("the edge to have left", || core.has_left(NodeId(4), Incarnation(1))).await;
+    WAIT.until_true("the edge to have left", || core.has_left(NodeId(4), Incarnation(1))).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -352,7 +352,7 @@ async fn clone_of_a_core_is_refused_until_the_original_is_gone() {
     let refused: Vec<_> = nodes[0].clones().iter().map(|clone| (clone.node, clone.address)).collect();
     assert_eq!(refused, [(NodeId(2), address(9))]);
     network.isolate(2);
-    until("the clone to be admitted", || clone.is_up(NodeId(1))).await;
+    WAIT.until_true("the clone to be admitted", || clone.is_up(NodeId(1))).await;
     assert!(nodes[0].clones().is_empty());
 }
 
@@ -385,7 +385,7 @@ async fn process_that_follows_another_with_the_same_incarnation_asks_for_a_resta
     sleep(SETTLE).await;
 
     let clone = start(network.config(9, 4, Role::Edge)).await;
-    until("the clone to notice", || clone.is_displaced()).await;
+    WAIT.until_true("the clone to notice", || clone.is_displaced()).await;
 }
 
 #[tokio::test(start_paused = true)]

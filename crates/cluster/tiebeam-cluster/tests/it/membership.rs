@@ -6,7 +6,7 @@ use tiebeam_actor::ExitReason;
 use tiebeam_cluster::{Member, NODE_MONITORS_MAX, NodeInfo, QuorumStatus, Reach, Readiness, StartError, Voters};
 use tiebeam_wire::{Incarnation, NodeId, Role};
 
-use crate::host::{Host, all_joined, claim_address, config, is_quiet, next, soon, until};
+use crate::host::{Host, WAIT, all_joined, claim_address, config, is_quiet, next, soon};
 use crate::recorder::spawn_recorder;
 use crate::split::Pair;
 
@@ -129,7 +129,7 @@ async fn seed_that_restarts_is_found_again() {
     let mut again = config(1, Role::Core, &[]);
     again.net.incarnation = Incarnation(2);
     let one = one.restart(again).await;
-    until("the new incarnation to be known", || {
+    WAIT.until_true("the new incarnation to be known", || {
         two.cluster.members()[0].incarnation == Incarnation(2) && three.cluster.members()[0].live
     })
     .await;
@@ -227,14 +227,14 @@ async fn members_receive_the_info_that_a_node_publishes() {
     let info_of_two = |host: &Host| host.cluster.members()[1].info.clone();
     let expected =
         |readiness, load_percent| NodeInfo { version: "1.4.0".into(), zone: "eu-1".into(), readiness, load_percent };
-    until("the initial info to arrive", || info_of_two(&one) == expected(Readiness::Ready, 0)).await;
+    WAIT.until_true("the initial info to arrive", || info_of_two(&one) == expected(Readiness::Ready, 0)).await;
     two.cluster.set_load(43);
     two.cluster.set_ready(Readiness::NotReady("warming up".into()));
     let not_ready = expected(Readiness::NotReady("warming up".into()), 40);
     assert_eq!(info_of_two(&two), not_ready, "the node sees its own change at once");
-    until("the change to arrive", || info_of_two(&one) == not_ready).await;
+    WAIT.until_true("the change to arrive", || info_of_two(&one) == not_ready).await;
     two.cluster.set_ready(Readiness::Ready);
-    until("the node to be ready", || info_of_two(&one) == expected(Readiness::Ready, 40)).await;
+    WAIT.until_true("the node to be ready", || info_of_two(&one) == expected(Readiness::Ready, 40)).await;
 }
 
 /// A node that is cut off must not receive work, even if it considers itself ready.
@@ -253,7 +253,8 @@ async fn node_that_reaches_no_majority_is_not_ready() {
     soon("the majority", one.cluster.wait_for_majority()).await;
     assert_eq!(one.cluster.readiness(), Readiness::Ready);
     drop(two);
-    until("the node to be cut off", || matches!(one.cluster.quorum_status(), QuorumStatus::CutOff { .. })).await;
+    WAIT.until_true("the node to be cut off", || matches!(one.cluster.quorum_status(), QuorumStatus::CutOff { .. }))
+        .await;
     assert_eq!(one.cluster.readiness(), Readiness::NotReady("cut off from the majority".into()));
 }
 
@@ -268,9 +269,9 @@ async fn monitor_reports_a_node_as_suspect_before_down() {
     // On a slow machine, the node may be suspected and recover first. The last events are always the same.
     let ends =
         |with: &[&str]| recording.all().iter().rev().map(String::as_str).zip(with.iter().rev()).all(|(a, b)| a == *b);
-    until("the loss", || ends(&["suspect n2 i1", "down n2 i1"])).await;
+    WAIT.until_true("the loss", || ends(&["suspect n2 i1", "down n2 i1"])).await;
     pair.heal().await;
-    until("the return", || ends(&["suspect n2 i1", "down n2 i1", "up n2 i1"])).await;
+    WAIT.until_true("the return", || ends(&["suspect n2 i1", "down n2 i1", "up n2 i1"])).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -291,7 +292,7 @@ async fn edge_that_has_seen_another_through_cores_suspects_a_silent_core() {
     pair.cut().await;
 
     let expected = ["suspect n1 i1", "down n1 i1"].map(String::from);
-    until("the suspicion and the loss", || recording.all().ends_with(&expected)).await;
+    WAIT.until_true("the suspicion and the loss", || recording.all().ends_with(&expected)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -304,7 +305,7 @@ async fn monitors_of_nodes_are_bounded_and_end_with_their_actor() {
     let (other, recording) = spawn_recorder(&one).await;
     assert!(one.cluster.monitor_nodes(&other).is_err(), "one too many");
     one.system.exit(watcher.pid(), ExitReason::Kill);
-    until("the monitors of the killed actor to end", || one.cluster.monitor_nodes(&other).is_ok()).await;
+    WAIT.until_true("the monitors of the killed actor to end", || one.cluster.monitor_nodes(&other).is_ok()).await;
     let _two = Host::core(2, &[one.address()]).await;
     recording.wait_for(&["up n2 i1".to_owned()]).await;
 }
@@ -360,6 +361,6 @@ async fn peer_that_moves_is_found_by_its_name() {
     moved.net.incarnation = Incarnation(2);
     let one = Host::start(moved).await.unwrap();
     std::fs::write(&path, one.address().to_string()).unwrap();
-    until("the node that moved to be found", || two.cluster.members()[0].live).await;
+    WAIT.until_true("the node that moved to be found", || two.cluster.members()[0].live).await;
     std::fs::remove_file(&path).unwrap();
 }

@@ -19,7 +19,7 @@ use tiebeam_cluster::tasks::{Placement, RemoteTaskError};
 use tiebeam_cluster::virtual_actors::{HostingConfig, Kind, VirtualError};
 use tiebeam_wire::{ClusterVersion, Incarnation, NodeId, codec};
 
-use crate::host::{Host, all_joined, soon, three, until};
+use crate::host::{Host, WAIT, all_joined, soon, three};
 
 const LONG: Duration = Duration::from_secs(25);
 
@@ -168,7 +168,7 @@ async fn send<M: Data, R: Answer<M>, N: Data + Clone, S: Answer<N>>(
     two.cluster.virtual_actors().host(&Kind::<Echo<M, R>>::new(kind), HostingConfig::default(), |_| ()).await.unwrap();
     let actors = one.cluster.virtual_actors();
     let kind = Kind::<Echo<N, S>>::new(kind);
-    until("the host to be known", || !actors.hosts(&kind).is_empty()).await;
+    WAIT.until_true("the host to be known", || !actors.hosts(&kind).is_empty()).await;
     (direct, actors.actor_ref(&kind, "a").call(message).timeout(LONG).await)
 }
 
@@ -193,7 +193,7 @@ async fn run<M: Data, N: Data>(
 ) -> (Result<N, RpcError>, Result<N, RemoteTaskError>) {
     two.cluster.rpc().offer(&offered, |_, argument| async move { argument });
     two.cluster.tasks().offer(&offered, |argument| async move { argument }).await.unwrap();
-    until("the task to be known", || !one.cluster.tasks().offered_by(&called).is_empty()).await;
+    WAIT.until_true("the task to be known", || !one.cluster.tasks().offered_by(&called).is_empty()).await;
     let reply = one.cluster.rpc().call(two.node(), &called, argument, LONG).await;
     (reply, one.cluster.tasks().run(Placement::Node(two.node()), &called, argument, LONG).await)
 }
@@ -251,16 +251,17 @@ async fn ordinary_types_reach_groups_subscribers_and_singletons() {
 
     let group = |host: &Host| host.cluster.groups().group::<Echo<Awkward, Keep>>("g");
     group(&two).join(&two.system.spawn(()).await.unwrap()).unwrap();
-    until("the member to be known", || group(&one).broadcast(awkward()).nodes == 1).await;
-    until("the broadcast", || *RECEIVED.lock().unwrap() == Some(awkward())).await;
+    WAIT.until_true("the member to be known", || group(&one).broadcast(awkward()).nodes == 1).await;
+    WAIT.until_true("the broadcast", || *RECEIVED.lock().unwrap() == Some(awkward())).await;
 
     let mut subscriber = two.cluster.pubsub().topic::<Awkward>("t").stream(1).unwrap();
-    until("the subscriber to be known", || one.cluster.pubsub().topic("t").publish(&awkward()).nodes == 1).await;
+    WAIT.until_true("the subscriber to be known", || one.cluster.pubsub().topic("t").publish(&awkward()).nodes == 1)
+        .await;
     assert_eq!(soon("the message", subscriber.next()).await, Some(awkward()));
 
     let singleton = Singleton::<Echo<Awkward>>::new("s");
     two.cluster.singletons().host(&singleton, None, drop).await.unwrap();
-    until("the singleton to run", || two.cluster.singletons().is_here(&singleton)).await;
+    WAIT.until_true("the singleton to run", || two.cluster.singletons().is_here(&singleton)).await;
     assert_eq!(one.cluster.singletons().actor_ref(&singleton).call(awkward()).timeout(LONG).await, Ok(awkward()));
 }
 
@@ -274,7 +275,7 @@ async fn ordinary_types_are_metadata_of_presence() {
     one.cluster.raise_version(ClusterVersion::V3);
     room(&one).track("c", &actor, &awkward()).unwrap();
     room(&one).track("d", &actor, &Transfer { from: 1, to: 2 }).unwrap();
-    until("all entries", || room(&two).list().len() == 4).await;
+    WAIT.until_true("all entries", || room(&two).list().len() == 4).await;
     let entries = room(&two).list();
     assert_eq!(entries[0].meta::<(u32, u32)>().unwrap(), (1, 2), "positional, as earlier releases read it");
     assert_eq!(entries[1].meta::<Payment>().unwrap(), payment());

@@ -4,12 +4,12 @@ use tiebeam_actor::{ExitReason, Pid};
 use tiebeam_cluster::names::{NAME_CONFLICT, NameEvent, OnConflict, RegisterNameError};
 use tiebeam_wire::{Incarnation, Role};
 
-use crate::host::{Host, all_joined, config, soon, until};
+use crate::host::{Host, WAIT, all_joined, config, soon};
 use crate::recorder::spawn_recorder;
 use crate::split::Pair;
 
 async fn wait_for_holder(host: &Host, expected: Option<Pid>) {
-    until("the name to be found", || host.cluster.names().whereis("clerk") == expected).await;
+    WAIT.until_true("the name to be found", || host.cluster.names().whereis("clerk") == expected).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

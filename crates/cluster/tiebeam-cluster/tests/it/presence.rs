@@ -4,7 +4,7 @@ use tiebeam_actor::ExitReason;
 use tiebeam_cluster::ClusterRegistryError;
 use tiebeam_cluster::presence::{PresenceEvents, Topic, TrackError};
 
-use crate::host::{Host, all_joined, next, soon, until};
+use crate::host::{Host, WAIT, all_joined, next, soon};
 use crate::recorder::{presence_event, spawn_recorder};
 
 fn room(host: &Host) -> Topic {
@@ -79,7 +79,7 @@ async fn entries_of_a_killed_node_are_removed() {
     assert_eq!(next(&mut members).await, "up n2 i1");
     let (b, _) = spawn_recorder(&two).await;
     room(&two).track("ben", &b, &meta("here")).unwrap();
-    until("ben to be seen", || listed(&one) == ["ben here"]).await;
+    WAIT.until_true("ben to be seen", || listed(&one) == ["ben here"]).await;
     drop(two);
     assert_eq!(next(&mut members).await, "down n2 i1");
     assert_eq!(listed(&one), [""; 0]);

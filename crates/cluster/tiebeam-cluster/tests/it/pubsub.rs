@@ -7,7 +7,7 @@ use tiebeam_cluster::pubsub::{Published, Subscriber, Topic};
 use tiebeam_net::{Endpoint, Lane, Reason};
 use tiebeam_wire::Role;
 
-use crate::host::{Host, all_joined, net, soon, until};
+use crate::host::{Host, WAIT, all_joined, net, soon};
 use crate::recorder::{Record, spawn_recorder};
 
 fn news(host: &Host) -> Topic<Record> {
@@ -27,7 +27,7 @@ async fn pair() -> (Host, Host) {
 
 /// Publishes a message that the test ignores, until it reaches as many nodes as expected.
 async fn wait_for_subscribed_nodes(host: &Host, nodes: usize) {
-    until("subscriptions to be known", || news(host).publish(&Record(u64::MAX)).nodes == nodes).await;
+    WAIT.until_true("subscriptions to be known", || news(host).publish(&Record(u64::MAX)).nodes == nodes).await;
 }
 
 async fn read_from(subscriber: &mut Subscriber<Record>, first: u64) {
@@ -54,7 +54,8 @@ async fn every_subscriber_receives_each_message_once_and_in_order() {
         }
         assert_eq!(subscriber.dropped(), 0);
     }
-    until("the actor to receive all messages", || recording.all().last().is_some_and(|last| last == "499")).await;
+    WAIT.until_true("the actor to receive all messages", || recording.all().last().is_some_and(|last| last == "499"))
+        .await;
     let numbers: Vec<String> = recording.all().into_iter().filter(|text| text.len() < 4).collect();
     assert_eq!(numbers, (0..500).map(|number| number.to_string()).collect::<Vec<_>>());
 }
@@ -98,7 +99,7 @@ async fn subscriptions_of_a_killed_node_end() {
     let _stream = news(&two).stream(1).unwrap();
     wait_for_subscribed_nodes(&one, 1).await;
     drop(two);
-    until("the loss", || !one.cluster.members()[1].live).await;
+    WAIT.until_true("the loss", || !one.cluster.members()[1].live).await;
     assert_eq!(news(&one).publish(&Record(0)), Published::default());
 }
 
@@ -117,7 +118,7 @@ async fn panic_in_decoding_does_not_affect_later_messages() {
     let (one, two) = pair().await;
     let mut there = two.cluster.pubsub().topic::<Picky>("picky").stream(10_000).unwrap();
     let topic = one.cluster.pubsub().topic::<Picky>("picky");
-    until("the subscription to be known", || topic.publish(&Picky(0)).nodes == 1).await;
+    WAIT.until_true("the subscription to be known", || topic.publish(&Picky(0)).nodes == 1).await;
     topic.publish(&Picky(13));
     topic.publish(&Picky(14));
     loop {

@@ -10,7 +10,7 @@ use tiebeam_cluster::names::NameConflict;
 use tiebeam_cluster::presence::{PresenceEntry, PresenceEvent};
 use tiebeam_cluster::services::ServiceEvent;
 
-use crate::host::{Host, until};
+use crate::host::{Host, WAIT};
 
 pub(crate) struct Recorder(Arc<Mutex<Vec<String>>>);
 
@@ -32,7 +32,8 @@ impl Recording {
 
     /// Waits until exactly `expected` was received.
     pub(crate) async fn wait_for(&self, expected: &[String]) {
-        until("the recorder to receive all messages", || self.0.lock().unwrap().len() >= expected.len()).await;
+        WAIT.until_true("the recorder to receive all messages", || self.0.lock().unwrap().len() >= expected.len())
+            .await;
         assert_eq!(self.all(), expected);
     }
 }

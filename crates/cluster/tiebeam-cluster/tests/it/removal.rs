@@ -3,7 +3,7 @@
 use tiebeam_net::{DenyList, DenyListEntry};
 use tiebeam_wire::NodeId;
 
-use crate::host::{Host, all_joined, until, voting};
+use crate::host::{Host, WAIT, all_joined, voting};
 
 /// Starts the only voter, and another core.
 async fn voter_and_spare() -> (Host, Host) {
@@ -17,7 +17,7 @@ async fn voter_and_spare() -> (Host, Host) {
 async fn connected_node_learns_of_its_removal() {
     let (voter, spare) = voter_and_spare().await;
     voter.cluster.forget(spare.node()).unwrap();
-    until("the node to know", || spare.cluster.is_removed()).await;
+    WAIT.until_true("the node to know", || spare.cluster.is_removed()).await;
     assert!(!voter.cluster.is_removed());
 }
 
@@ -27,7 +27,7 @@ async fn node_that_was_down_learns_of_its_removal_after_the_deny_list_was_reload
     voter.cluster.forget(NodeId(2)).unwrap();
     voter.cluster.deny(DenyList::default());
     let back = Host::start(voting(2, &[1], &[voter.address()])).await.unwrap();
-    until("the node to know", || back.cluster.is_removed()).await;
+    WAIT.until_true("the node to know", || back.cluster.is_removed()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -57,11 +57,11 @@ async fn removed_core_tells_the_one_that_was_removed_with_it() {
 
     let first = Host::start(voting(1, &[1, 2, 3], &[survivor.address()])).await.unwrap();
     first.cluster.set_first_epoch(70);
-    until("the first to know", || first.cluster.confirmed_removal().is_some()).await;
+    WAIT.until_true("the first to know", || first.cluster.confirmed_removal().is_some()).await;
 
     let second = Host::start(voting(2, &[1, 2, 3], &[first.address()])).await.unwrap();
     second.cluster.set_first_epoch(70);
-    until("the second to know", || second.cluster.confirmed_removal().is_some()).await;
+    WAIT.until_true("the second to know", || second.cluster.confirmed_removal().is_some()).await;
     assert!(second.cluster.is_removed() && !survivor.cluster.is_removed());
 }
 
@@ -77,5 +77,6 @@ async fn ban_by_a_voter_with_the_data_of_another_cluster_is_no_removal() {
 }
 
 async fn until_alone(host: &Host) {
-    until("the node to be alone", || host.cluster.members().iter().filter(|member| member.live).count() == 1).await;
+    WAIT.until_true("the node to be alone", || host.cluster.members().iter().filter(|member| member.live).count() == 1)
+        .await;
 }

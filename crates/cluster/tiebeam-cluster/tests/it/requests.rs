@@ -9,7 +9,7 @@ use tiebeam_cluster::{Cluster, PeerIdentity, RequestError, RequestHandler, Servi
 use tiebeam_net::Endpoint;
 use tiebeam_wire::{Incarnation, NodeId, Role};
 
-use crate::host::{Host, all_joined, config, net, soon, until};
+use crate::host::{Host, WAIT, all_joined, config, net, soon};
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -87,7 +87,7 @@ async fn killed_node_is_unreachable() {
     request(&one.cluster, 2, Service::GROUP, "up").await.unwrap();
     drop(two);
     assert_eq!(soon("the waiting request to fail", waiting).await.unwrap(), unreachable);
-    until("the session to end", || !one.cluster.members()[1].live).await;
+    WAIT.until_true("the session to end", || !one.cluster.members()[1].live).await;
     let at_once = request(&one.cluster, 2, Service::GROUP, "up").now_or_never();
     assert_eq!(at_once, Some(unreachable));
 }

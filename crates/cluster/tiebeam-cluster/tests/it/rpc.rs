@@ -7,7 +7,7 @@ use tiebeam_cluster::rpc::{Function, RpcError};
 use tiebeam_wire::{NodeId, Role};
 use tokio::sync::Notify;
 
-use crate::host::{Host, all_joined, config, soon, until};
+use crate::host::{Host, WAIT, all_joined, config, soon};
 
 const ADD: Function<(u32, u32), u32> = Function::new("math.add");
 const WHO: Function<(), String> = Function::new("who");
@@ -112,5 +112,5 @@ async fn call_to_a_node_that_is_killed_has_no_connection() {
     drop(two);
     let lost = soon("the call to fail", waiting).await.unwrap();
     assert_eq!(lost, Err(RpcError::NoConnection(NodeId(2))));
-    until("the loss", || !one.cluster.members()[1].live).await;
+    WAIT.until_true("the loss", || !one.cluster.members()[1].live).await;
 }

@@ -18,7 +18,7 @@ use tiebeam_wire::{NodeId, Role};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 
-use crate::host::{Host, all_joined, config, next, soon, until, voting};
+use crate::host::{Host, WAIT, all_joined, config, next, soon, voting};
 use crate::recorder::spawn_recorder;
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -107,7 +107,7 @@ fn instances_seen(host: &Host) -> Vec<String> {
 }
 
 async fn wait_for_instances(host: &Host, expected: &[&str]) {
-    until("the instances to be seen", || instances_seen(host) == expected).await;
+    WAIT.until_true("the instances to be seen", || instances_seen(host) == expected).await;
 }
 
 fn caller(host: &Host, policy: Policy) -> ServiceClient<Worker> {
@@ -184,7 +184,7 @@ async fn only_unhandled_calls_are_retried_on_another_instance() {
     for _ in 0..20 {
         assert_ne!(client.call(Where, SECOND).await, Ok(stuck.0.node()));
     }
-    until("the instance of the killed actor to be removed", || instances_seen(&three).len() == 1).await;
+    WAIT.until_true("the instance of the killed actor to be removed", || instances_seen(&three).len() == 1).await;
     let counted = client.snapshot();
     let calls = counted.instances.iter().map(|instance| (instance.calls.allowed, instance.in_flight));
     let (allowed, in_flight) = calls.fold((0, 0), |sum, (allowed, in_flight)| (sum.0 + allowed, sum.1 + in_flight));
@@ -218,7 +218,7 @@ async fn monitor_receives_changes_of_instances() {
     recording.wait_for(&["+ a", "a 1 > 2"].map(str::to_owned)).await;
     one.system.exit(a.pid(), ExitReason::Kill);
     recording.wait_for(&["+ a", "a 1 > 2", "- a"].map(str::to_owned)).await;
-    until("the other one to go as well", || two.cluster.services().names().is_empty()).await;
+    WAIT.until_true("the other one to go as well", || two.cluster.services().names().is_empty()).await;
 }
 
 /// If retries are allowed, a hanging instance costs the time of one attempt, and the call succeeds.
@@ -239,7 +239,7 @@ async fn idempotent_call_is_retried_after_an_attempt_times_out() {
         assert!(matches!(hung, ServiceError::Call { node: NodeId(1), error: CallError::Timeout, .. }), "{hung}");
     }
     two.cluster.services().register(spec("b"), &b).unwrap();
-    until("the weight to be seen", || three.cluster.services().list("works")[1].details.weight == 1).await;
+    WAIT.until_true("the weight to be seen", || three.cluster.services().list("works")[1].details.weight == 1).await;
     for _ in 0..4 {
         assert_eq!(caller.call(Where, LONG).await, Ok(NodeId(2)));
     }
@@ -338,7 +338,7 @@ async fn health_of_an_external_program_follows_its_checks() {
     let web = web.check(quick(Check::tcp(address))).check(quick(Check::http(address, "/health", 200)));
     let mut registration = one.cluster.services().register_guarded(web.clone()).unwrap();
     let passing = |host: &Host| host.cluster.services().passing("works").len();
-    until("the program to pass", || passing(&two) == 1).await;
+    WAIT.until_true("the program to pass", || passing(&two) == 1).await;
     let chosen = caller(&two, Policy::default()).choose(b"").unwrap();
     let instance = chosen.instance();
     assert_eq!((instance.actor, instance.details.address), (None, Some(address)));
@@ -358,7 +358,7 @@ async fn health_of_an_external_program_follows_its_checks() {
     let refused = one.cluster.services().register_guarded(web.clone()).unwrap_err();
     assert_eq!(refused, RegisterError::Taken { service: "works".into(), id: "web".into() });
     registration.update(spec("other").weight(7)).unwrap();
-    until("the update to be seen", || {
+    WAIT.until_true("the update to be seen", || {
         two.cluster.services().list("works").first().is_some_and(|instance| instance.details.weight == 7)
     })
     .await;
@@ -408,7 +408,7 @@ async fn invalid_registration_is_refused_and_changes_nothing() {
     one.system.wait(a.pid()).await;
     // This works even before the old registration is removed.
     services.register(spec("a"), &b).unwrap();
-    until("the instance of the killed actor to be removed", || {
+    WAIT.until_true("the instance of the killed actor to be removed", || {
         services.list("works").iter().map(|i| i.actor).eq([Some(b.pid())])
     })
     .await;
@@ -442,9 +442,9 @@ async fn services_stop_without_a_majority_if_the_node_is_configured_so() {
 
     let supervisor = one.system.spawn::<Supervisor>(SupervisorSpec::one_for_one()).await.unwrap();
     supervisor.start_child(ChildSpec::actor::<SelfRegistering>("supervised", services.clone())).await.unwrap();
-    until("the child to be stopped", || services.list("supervised").is_empty()).await;
+    WAIT.until_true("the child to be stopped", || services.list("supervised").is_empty()).await;
     assert_eq!(services.list("lasting").len(), 1);
     let _two = Host::start(voting(2, &[1, 2], &[one.address()])).await.unwrap();
-    until("the child to run again", || services.list("supervised").len() == 1).await;
+    WAIT.until_true("the child to run again", || services.list("supervised").len() == 1).await;
     drop(lasting);
 }

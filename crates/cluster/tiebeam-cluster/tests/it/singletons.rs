@@ -8,7 +8,7 @@ use tiebeam_cluster::leases::Fence;
 use tiebeam_cluster::singletons::Singleton;
 use tiebeam_wire::{Incarnation, NodeId, Role};
 
-use crate::host::{Host, three, until, voting};
+use crate::host::{Host, WAIT, three, voting};
 
 const LOCATOR: Singleton<Locator> = Singleton::new("locator");
 const LONG: Duration = Duration::from_secs(25);
@@ -80,7 +80,7 @@ async fn singleton_runs_on_one_node_and_fails_over() {
     // Then kill the next one.
     drop(hosts[usize::try_from(second.0.0).unwrap() - 1].take());
     let caller = hosts.iter().flatten().next().unwrap();
-    until("the killed node to be down", || caller.cluster.members().iter().any(|member| !member.live)).await;
+    WAIT.until_true("the killed node to be down", || caller.cluster.members().iter().any(|member| !member.live)).await;
     let left = locate(caller).await;
     assert!(left.0 != second.0 && left.1 > second.1, "{left:?} after {second:?}");
 }
@@ -90,7 +90,8 @@ async fn singleton_runs_on_one_node_and_fails_over() {
 async fn crashed_singleton_restarts_under_the_same_lease() {
     let [one, two, three] = three().await;
     host(&two, None).await;
-    until("the host to be known", || one.cluster.groups().scope("tiebeam.virtual").groups() == ["locator"]).await;
+    WAIT.until_true("the host to be known", || one.cluster.groups().scope("tiebeam.virtual").groups() == ["locator"])
+        .await;
     let first = locate(&one).await;
     assert_eq!(first.0, NodeId(2));
     one.cluster.singletons().actor_ref(&LOCATOR).call(Crash).timeout(LONG).await.unwrap_err();
@@ -103,11 +104,11 @@ async fn singleton_restarts_when_the_majority_returns() {
     let [one, two, three] = three().await;
     host(&two, None).await;
     let is_here = || two.cluster.singletons().is_here(&LOCATOR);
-    until("the singleton to run", is_here).await;
+    WAIT.until_true("the singleton to run", is_here).await;
     drop((one, three));
-    until("its lease to be over", || !is_here()).await;
+    WAIT.until_true("its lease to be over", || !is_here()).await;
     let mut back = voting(1, &[1, 2, 3], &[two.address()]);
     back.net.incarnation = Incarnation(2);
     let _one = Host::start(back).await.unwrap();
-    until("the singleton to run again", is_here).await;
+    WAIT.until_true("the singleton to run again", is_here).await;
 }

@@ -11,7 +11,7 @@ use tiebeam_cluster::Config;
 use tiebeam_wire::Role;
 use tokio::net::UdpSocket;
 
-use crate::host::{Host, all_joined, claim_address, config, until};
+use crate::host::{Host, WAIT, all_joined, claim_address, config};
 
 /// Two connected nodes.
 pub(crate) struct Pair {
@@ -55,7 +55,7 @@ impl Pair {
     pub(crate) async fn cut(&self) {
         self.cut.store(true, Ordering::SeqCst);
         let alone = |host: &Host| host.cluster.members().iter().filter(|member| member.live).count() == 1;
-        until("both to be alone", || alone(&self.one) && alone(&self.two)).await;
+        WAIT.until_true("both to be alone", || alone(&self.one) && alone(&self.two)).await;
     }
 
     /// Restores the network, and waits until the nodes are connected.

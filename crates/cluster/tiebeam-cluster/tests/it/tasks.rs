@@ -10,7 +10,7 @@ use tiebeam_cluster::tasks::{Placement, RemoteTaskError, StreamConfig};
 use tiebeam_wire::{NodeId, Role};
 use tokio::sync::Semaphore;
 
-use crate::host::{Host, all_joined, config, soon, until};
+use crate::host::{Host, WAIT, all_joined, config, soon};
 
 const WHERE: Function<u64, (u64, u64)> = Function::new("where");
 const PANIC: Function<(), ()> = Function::new("panic");
@@ -35,7 +35,7 @@ async fn pair() -> (Host, Host) {
     let two = Host::start(config(2, Role::Edge, &[one.address()])).await.unwrap();
     all_joined(&[&one, &two]).await;
     offer(&two).await;
-    until("the offer to be known", || one.cluster.tasks().offered_by(&FOREVER) == [NodeId(2)]).await;
+    WAIT.until_true("the offer to be known", || one.cluster.tasks().offered_by(&FOREVER) == [NodeId(2)]).await;
     (one, two)
 }
 
@@ -77,7 +77,7 @@ async fn task_of_a_killed_node_has_no_connection() {
     drop(two);
     let lost = soon("the task to fail", waiting).await.unwrap();
     assert_eq!(lost, Err(RemoteTaskError::NoConnection(NodeId(2))));
-    until("the offer to go", || tasks.offered_by(&WHERE).is_empty()).await;
+    WAIT.until_true("the offer to go", || tasks.offered_by(&WHERE).is_empty()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -120,7 +120,7 @@ async fn stream_respects_its_concurrency_limit() {
         }
     };
     two.run(async move { tasks.offer(&GATED, gated).await.unwrap() }).await;
-    until("the offer to be known", || one.cluster.tasks().offered_by(&GATED) == [NodeId(2)]).await;
+    WAIT.until_true("the offer to be known", || one.cluster.tasks().offered_by(&GATED) == [NodeId(2)]).await;
     let stream_config = StreamConfig { concurrency_max: 4, is_ordered: false, timeout: TIMEOUT };
     let mut stream = one.cluster.tasks().async_stream(0..20_u64, Placement::Any(None), &GATED, stream_config);
     let reader = tiebeam_world::spawn("test.stream", async move {
@@ -131,7 +131,7 @@ async fn stream_respects_its_concurrency_limit() {
         done.sort_unstable();
         done
     });
-    until("the maximum number of tasks to run", || running.load(Ordering::SeqCst) == 4).await;
+    WAIT.until_true("the maximum number of tasks to run", || running.load(Ordering::SeqCst) == 4).await;
     gate.add_permits(20);
     assert_eq!(soon("all results", reader).await.unwrap(), (0..20).collect::<Vec<_>>());
     assert_eq!(most.load(Ordering::SeqCst), 4);

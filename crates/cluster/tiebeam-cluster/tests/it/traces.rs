@@ -13,7 +13,7 @@ use tiebeam_cluster::{PeerIdentity, Service};
 use tiebeam_wire::NodeId;
 use tiebeam_world::spans::{self, FinishedSpan, Span};
 
-use crate::host::{Host, three, until};
+use crate::host::{Host, WAIT, three};
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -100,7 +100,7 @@ async fn request_over_three_nodes_is_one_tree() {
     drop(entry);
 
     let shown = |trace| chain(&tiebeam_world::lock(&recorded), trace);
-    until("the spans of all nodes", || shown(of_actors).len() == 4 && shown(of_requests).len() == 4).await;
+    WAIT.until_true("the spans of all nodes", || shown(of_actors).len() == 4 && shown(of_requests).len() == 4).await;
     assert_eq!(shown(of_actors), ["actors", "Pass", "Pass", "Pass"]);
     assert_eq!(shown(of_requests), ["requests", "service-1024", "service-1024", "service-1024"]);
 }

@@ -10,7 +10,7 @@ use tiebeam_cluster::leases::Fence;
 use tiebeam_cluster::virtual_actors::{Activation, HostingConfig, Kind, VirtualError, VirtualRef};
 use tiebeam_wire::{NodeId, Role};
 
-use crate::host::{Host, config, soon, three, until, voting};
+use crate::host::{Host, WAIT, config, soon, three, voting};
 use crate::split::Pair;
 
 const COUNTERS: Kind<Counter> = Kind::new("counters");
@@ -87,7 +87,10 @@ async fn hosted_by_all(hosts: &[&Host], hosting: HostingConfig) {
     for each in hosts {
         host(each, hosting).await;
     }
-    until("all to see all hosts", || hosts.iter().all(|host| actors(host).hosts(&COUNTERS).len() == hosts.len())).await;
+    WAIT.until_true("all to see all hosts", || {
+        hosts.iter().all(|host| actors(host).hosts(&COUNTERS).len() == hosts.len())
+    })
+    .await;
 }
 
 fn actors(host: &Host) -> VirtualActors {
@@ -131,7 +134,7 @@ async fn keys_of_a_killed_node_move_and_get_a_higher_fence() {
         before.insert(key.clone(), state_of(&one, &key).await);
     }
     drop(three);
-    until("the killed host to be removed", || actors(&one).hosts(&COUNTERS).len() == 2).await;
+    WAIT.until_true("the killed host to be removed", || actors(&one).hosts(&COUNTERS).len() == 2).await;
     for (key, before) in before {
         let after = state_of(&one, &key).await;
         match before.node {
@@ -147,7 +150,7 @@ async fn keys_of_a_killed_node_move_and_get_a_higher_fence() {
 async fn handover_loses_and_reorders_nothing() {
     let [one, two, three] = three().await;
     hosted_by_all(&[&one, &two], HostingConfig::default()).await;
-    until("the hosts to be known", || actors(&three).hosts(&COUNTERS).len() == 2).await;
+    WAIT.until_true("the hosts to be known", || actors(&three).hosts(&COUNTERS).len() == 2).await;
     let keys: Vec<String> = (0..24).map(|key| format!("key {key}")).collect();
     let senders: Vec<_> = keys
         .iter()
@@ -163,7 +166,7 @@ async fn handover_loses_and_reorders_nothing() {
             })
         })
         .collect();
-    until("all keys to be activated", || {
+    WAIT.until_true("all keys to be activated", || {
         actors(&one).activations(&COUNTERS) + actors(&two).activations(&COUNTERS) == 24
     })
     .await;
@@ -189,8 +192,10 @@ async fn idle_actor_ends_and_restarts_with_a_new_state() {
     let hosting = HostingConfig { idle: Duration::from_millis(200), ..HostingConfig::default() };
     hosted_by_all(&[&one, &two, &three], hosting).await;
     counter(&one, "a").call(Add(1)).timeout(LONG).await.unwrap();
-    until("the idle actor to end", || [&one, &two, &three].iter().all(|host| actors(host).activations(&COUNTERS) == 0))
-        .await;
+    WAIT.until_true("the idle actor to end", || {
+        [&one, &two, &three].iter().all(|host| actors(host).activations(&COUNTERS) == 0)
+    })
+    .await;
     assert_eq!(state_of(&two, "a").await.received, [0; 0]);
 }
 
@@ -241,7 +246,7 @@ async fn host_that_is_cut_off_runs_nothing() {
     let after = state_of(&pair.one, &key).await;
     assert_eq!(after.node, NodeId(1));
     assert!(after.fence > before.fence);
-    until("the actors of the cut-off host to end", || actors(&pair.two).activations(&COUNTERS) == 0).await;
+    WAIT.until_true("the actors of the cut-off host to end", || actors(&pair.two).activations(&COUNTERS) == 0).await;
     let refused = counter(&pair.two, &key).call(GetState).timeout(Duration::from_millis(300)).await.unwrap_err();
     assert!(matches!(refused, VirtualError::Timeout | VirtualError::NotTaken), "{refused}");
     pair.heal().await;

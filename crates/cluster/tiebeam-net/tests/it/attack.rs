@@ -16,7 +16,7 @@ use tiebeam_wire::{NodeId, Role};
 use tokio::net::UdpSocket;
 
 use crate::pair::{authority, config, config_valid, credentials, endpoint};
-use crate::victim::{HonestNode, Victim, expect_soon, wait_until, with_long_timeouts};
+use crate::victim::{HonestNode, Victim, WAIT, expect_soon, with_long_timeouts};
 
 /// The victim, its authority, an honest node that calls it, and the victim's memory use.
 struct Fixture {
@@ -39,7 +39,7 @@ impl Fixture {
         let authority = authority();
         let victim = Victim::start(&authority).await;
         let honest = HonestNode::start(&authority, &victim).await;
-        wait_until("the first answers", || honest.answered() > 10).await;
+        WAIT.until_true("the first answers", || honest.answered() > 10).await;
         let memory_mib = victim.memory_max_mib();
         let answered = honest.answered();
         Self { authority, victim, honest, memory_mib, answered }
@@ -117,7 +117,7 @@ async fn incomplete_handshakes_do_not_block_new_nodes() {
         let goal = HANDSHAKES.min(proxy.count() + 250);
         let dials = (proxy.count()..goal).map(|_| dialler.connect_with(client.clone(), proxy.address, "x").unwrap());
         let dials: Vec<_> = dials.collect();
-        wait_until("their packets to pass", || proxy.count() >= goal).await;
+        WAIT.until_true("their packets to pass", || proxy.count() >= goal).await;
         drop(dials);
         // During the attack, a new node joins.
         if goal.is_multiple_of(2500) {
@@ -256,7 +256,7 @@ async fn flood_of_frames_affects_only_its_own_connection() {
         requests.push(tiebeam_world::spawn("test.bomb", write).into_guard());
     }
     let now = fixture.honest.answered();
-    wait_until("many answers during the attack", || fixture.honest.answered() > now + 300).await;
+    WAIT.until_true("many answers during the attack", || fixture.honest.answered() > now + 300).await;
     fixture.assert_unharmed(192).await;
     assert_eq!(connection.close_reason(), None);
     drop((lanes, requests));

@@ -11,7 +11,7 @@ use tiebeam_net::{Config, Cookie, Credentials, DenyListEntry, Endpoint, Identity
 use tiebeam_wire::{Incarnation, NodeId, Role};
 
 use crate::pair::{COOKIE, Echo, authority, connect};
-use crate::victim::{expect_soon, wait_until};
+use crate::victim::{WAIT, expect_soon};
 
 struct Signer {
     pem: String,
@@ -122,7 +122,7 @@ async fn connection_survives_replacing_the_authorities() {
     two.rotate(credentials(&both, &old.node(2, Role::Core), &[&old])).unwrap();
     let former = accepted.certificate();
     one.rotate(credentials(&both, &new.node(1, Role::Core), &[&new])).unwrap();
-    wait_until("the renewal", || accepted.certificate() != former).await;
+    WAIT.until_true("the renewal", || accepted.certificate() != former).await;
     assert_eq!(dialled.request(Service::GROUP, "still".into()).await.unwrap(), "still");
     two.revoke(DenyListEntry::Serial(former)).unwrap();
     assert_eq!(dialled.request(Service::GROUP, "here".into()).await.unwrap(), "here");

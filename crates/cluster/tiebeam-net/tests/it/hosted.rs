@@ -7,7 +7,7 @@ use tiebeam_net::{Config, Credentials, DenyListEntry, Endpoint, Identity, Reason
 use tiebeam_wire::{NodeId, Role};
 
 use crate::pair::{Echo, authority, config, connect, credentials, endpoint, identity};
-use crate::victim::wait_until;
+use crate::victim::WAIT;
 
 const END: &str = "-----END CERTIFICATE-----\n";
 
@@ -41,7 +41,7 @@ async fn hosted_node_connects_in_both_directions_and_follows_the_renewal_of_its_
     }
     let renewed = credentials(&authority, 4, Role::Edge);
     node.rotate(hosted_by(&renewed)).unwrap();
-    wait_until("the renewal", || peer.certificate() == *renewed.serial()).await;
+    WAIT.until_true("the renewal", || peer.certificate() == *renewed.serial()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -8,7 +8,7 @@ use tiebeam_net::{Cookie, Credentials, Endpoint, Peer, Reason, RotateError, Serv
 use tiebeam_wire::{NodeId, Role};
 
 use crate::pair::{Echo, authority, config, config_valid, connect, credentials, endpoint};
-use crate::victim::{expect_soon, wait_until};
+use crate::victim::{WAIT, expect_soon};
 
 /// Connects two nodes that both have a handler, each with its own certificate.
 async fn connect_with_handlers(one: &Endpoint, two: &Endpoint) -> (Peer, Peer) {
@@ -40,7 +40,8 @@ async fn connection_outlives_a_certificate_only_by_renewal() {
     let before = (renewed.certificate(), renewed_too.certificate());
     one.rotate(credentials(&authority, 1, Role::Core)).unwrap();
     two.rotate(credentials(&authority, 2, Role::Core)).unwrap();
-    wait_until("both renewals", || renewed.certificate() != before.0 && renewed_too.certificate() != before.1).await;
+    WAIT.until_true("both renewals", || renewed.certificate() != before.0 && renewed_too.certificate() != before.1)
+        .await;
     let ends = (expect_soon("the end", left.closed()).await, expect_soon("the end", left_too.closed()).await);
     assert_eq!((ends.0.reason, ends.1.reason), (Reason::Expired, Reason::Expired), "{ends:?}");
     assert_eq!(renewed.request(Service::GROUP, "still".into()).await.unwrap(), "still");
@@ -69,7 +70,7 @@ async fn authority_is_replaced_in_three_rounds() {
         let serial = peer.certificate();
         let (dialler, acceptor) = connect(&one, &two, Some(NodeId(2))).await;
         assert!(dialler.is_ok() && acceptor.is_ok(), "{dialler:?} {acceptor:?}");
-        wait_until("the renewal of the connection in use", || {
+        WAIT.until_true("the renewal of the connection in use", || {
             peer.certificate() != serial || peer.certificate() == acceptor_serial(&dialler)
         })
         .await;
@@ -127,7 +128,7 @@ async fn certificate_that_was_replaced_can_be_revoked_without_harm() {
     let two = Endpoint::bind(copied.clone()).unwrap();
     let (at_one, peer) = connect_with_handlers(&one, &two).await;
     two.rotate(credentials(&authority, 2, Role::Core)).unwrap();
-    wait_until("the renewal", || at_one.certificate() != serial).await;
+    WAIT.until_true("the renewal", || at_one.certificate() != serial).await;
     one.revoke(tiebeam_net::DenyListEntry::Serial(serial)).unwrap();
     assert_eq!(peer.request(Service::GROUP, "still".into()).await.unwrap(), "still");
     let thief = Endpoint::bind(copied).unwrap();

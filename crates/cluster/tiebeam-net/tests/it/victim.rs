@@ -18,6 +18,7 @@ use tiebeam_net::{
     Config, Cookie, Credentials, Declined, DenyListEntry, Endpoint, FRAME_BYTES_MAX, Handler, Lane, Peer, RequestError,
     Service,
 };
+use tiebeam_wait::Wait;
 use tiebeam_wire::{Incarnation, NodeId, Role};
 
 use crate::pair::{COOKIE, config, identity};
@@ -27,18 +28,10 @@ const DIR: &str = "TIEBEAM_TEST_VICTIM";
 /// How long tests wait for an expected event. It is much longer than necessary.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
+pub(crate) const WAIT: Wait = Wait::secs(WAIT_TIMEOUT.as_secs()).every_ms(5);
+
 pub(crate) async fn expect_soon<T>(what: &str, future: impl Future<Output = T>) -> T {
     tiebeam_world::timeout(WAIT_TIMEOUT, future).await.unwrap_or_else(|_| panic!("timed out waiting for {what}"))
-}
-
-/// Waits until `condition` holds.
-pub(crate) async fn wait_until(what: &str, condition: impl Fn() -> bool) {
-    expect_soon(what, async {
-        while !condition() {
-            tiebeam_world::sleep(Duration::from_millis(5)).await;
-        }
-    })
-    .await;
 }
 
 /// The node under attack, a core with id 1. Dropping it kills the process.
@@ -97,7 +90,7 @@ impl Victim {
 
     /// Waits until the victim has logged a line that contains all of `texts`.
     pub(crate) async fn wait_for_log(&self, texts: &[&str]) {
-        wait_until(&format!("{texts:?}"), || !self.log_lines(texts).is_empty()).await;
+        WAIT.until_true(&format!("{texts:?}"), || !self.log_lines(texts).is_empty()).await;
     }
 
     /// Returns the peak memory use of the process in MiB.
@@ -154,7 +147,8 @@ impl HonestNode {
     pub(crate) async fn assert_served(&self, before: u64) {
         let now = self.answered();
         assert!(now > before, "no call was answered meanwhile");
-        wait_until("ten more answers", || self.answered() >= now + 10 || self.failed.lock().unwrap().is_some()).await;
+        WAIT.until_true("ten more answers", || self.answered() >= now + 10 || self.failed.lock().unwrap().is_some())
+            .await;
         assert_eq!(*self.failed.lock().unwrap(), None);
     }
 }

@@ -3,7 +3,7 @@ use tiebeam_bridge::Direction::{Inbound, Outbound};
 use tiebeam_topics::Offset;
 use tiebeam_topics::group::AnnouncedMember;
 
-use crate::local::{Node, PATIENCE, numbered, until};
+use crate::local::{Node, PATIENCE, WAIT, numbered};
 use crate::remote::Remote;
 
 async fn offset(node: &Node, group: &str) -> Option<u64> {
@@ -13,7 +13,7 @@ async fn offset(node: &Node, group: &str) -> Option<u64> {
 /// Commits at the source, and waits until the group has the offset `local` here.
 async fn translate(node: &Node, remote: &Remote, group: &str, (source, local): (i64, u64)) {
     remote.commit(group, source);
-    until(&format!("{group} is at {local}"), async || offset(node, group).await == Some(local)).await;
+    WAIT.until(&format!("{group} is at {local}"), async || offset(node, group).await == Some(local)).await;
 }
 
 /// The record that is too large shifts the offsets behind it.
@@ -70,6 +70,6 @@ async fn group_passes_a_local_record_only_after_reading_it_at_the_source() {
     translate(&node, &remote, "billing", (2, 1)).await;
 
     let _outbound = node.bridge(Outbound, &remote, "orders", &json!({}));
-    until("the source has the local record", async || remote.records("orders", 0).len() == 3).await;
+    WAIT.until("the source has the local record", async || remote.records("orders", 0).len() == 3).await;
     translate(&node, &remote, "billing", (3, 3)).await;
 }

@@ -3,7 +3,7 @@ use tiebeam_bridge::Direction::Inbound;
 use tiebeam_topics::Offset;
 use tiebeam_topics::batch::Record;
 
-use crate::local::{Node, PATIENCE, Running, numbered, until};
+use crate::local::{Node, PATIENCE, Running, WAIT, numbered};
 use crate::remote::{Remote, take_sources, unusual_records};
 
 fn mirror(node: &Node, remote: &Remote) -> Running {
@@ -21,7 +21,7 @@ async fn records_keep_all_their_fields_and_new_topics_are_noticed() {
     let remote = Remote::start(3);
     remote.send("orders", 2, &unusual_records());
     let bridge = node.bridge(Inbound, &remote, "orders|pay.*", &json!({}));
-    until("records arrive", async || bridge.progress.counts().copied == 4).await;
+    WAIT.until("records arrive", async || bridge.progress.counts().copied == 4).await;
     let mut copies = node.records("orders", 2).await;
     assert_eq!(take_sources(&mut copies), numbered(&format!("{}/orders/2/", remote.cluster()), 0..4));
     assert_eq!(copies, unusual_records());
@@ -33,7 +33,7 @@ async fn records_keep_all_their_fields_and_new_topics_are_noticed() {
     let topics = node.topics.list().await.unwrap();
     let topics: Vec<_> = topics.iter().map(|topic| (topic.name.as_str(), topic.partitions.len())).collect();
     assert_eq!(topics, [("orders", 3), ("payments", 2)]);
-    until("nothing waits", async || bridge.progress.counts().lags.values().eq(&[0; 5])).await;
+    WAIT.until("nothing waits", async || bridge.progress.counts().lags.values().eq(&[0; 5])).await;
     bridge.stop().await;
 }
 
@@ -78,7 +78,7 @@ async fn former_run_that_still_writes_is_fenced() {
     let former = mirror_without_checkpoints(&node, &remote);
     node.values_up_to("orders", "a").await;
     let later = mirror_without_checkpoints(&node, &remote);
-    until("the later run has opened the partition", async || !later.progress.counts().lags.is_empty()).await;
+    WAIT.until("the later run has opened the partition", async || !later.progress.counts().lags.is_empty()).await;
     remote.send_values(&["b", "c"]);
 
     let error = former.end().await.unwrap_err();
@@ -145,7 +145,7 @@ async fn broker_that_is_down_ends_the_run_with_the_reason() {
     let node = Node::start().await;
     let remote = Remote::start(1);
     let bridge = node.bridge(Inbound, &remote, "orders", &json!({"timeout": "3s"}));
-    until("it is connected", async || bridge.progress.counts().is_connected).await;
+    WAIT.until("it is connected", async || bridge.progress.counts().is_connected).await;
     remote.mock.broker_down(1).unwrap();
     let error = bridge.end().await.unwrap_err().0;
     assert!(error.contains(&format!(" at {}: ", remote.address())) && error.contains("Connection refused"), "{error}");

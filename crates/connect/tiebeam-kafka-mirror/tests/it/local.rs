@@ -21,6 +21,7 @@ use tiebeam_topics::fetch::{FetchServer, FetchTransport};
 use tiebeam_topics::group::{AnnouncedMember, Coordinator, JoinError, Member};
 use tiebeam_topics::partition::Partition;
 use tiebeam_topics::{Cursor, Offset, ReadOptions, Topics};
+use tiebeam_wait::Wait;
 use tiebeam_wire::{GroupId, NodeId};
 use tiebeam_world::Task;
 use tokio::sync::watch;
@@ -29,6 +30,8 @@ use crate::remote::Remote;
 
 /// Long enough for any machine; nothing is asserted about time.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(90);
+
+pub(crate) const WAIT: Wait = Wait::secs(PATIENCE.as_secs()).every_ms(50);
 
 pub(crate) struct Node {
     pub(crate) topics: Topics,
@@ -116,7 +119,7 @@ impl Node {
 
     /// Waits until the first partition has the value `last`, and returns all its values.
     pub(crate) async fn values_up_to(&self, topic: &str, last: &str) -> Vec<String> {
-        until(last, async || values(&self.records(topic, 0).await).iter().any(|value| value == last)).await;
+        WAIT.until(last, async || values(&self.records(topic, 0).await).iter().any(|value| value == last)).await;
         values(&self.records(topic, 0).await)
     }
 
@@ -141,14 +144,6 @@ impl Running {
 
     pub(crate) async fn end(self) -> Result<(), BridgeError> {
         tiebeam_world::timeout(PATIENCE, self.task).await.unwrap().unwrap()
-    }
-}
-
-pub(crate) async fn until(what: &str, holds: impl AsyncFn() -> bool) {
-    let deadline = tiebeam_world::now() + PATIENCE;
-    while !holds().await {
-        assert!(tiebeam_world::now() < deadline, "not in time: {what}");
-        tiebeam_world::sleep(Duration::from_millis(50)).await;
     }
 }
 

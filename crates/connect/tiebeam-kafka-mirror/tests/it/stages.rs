@@ -7,7 +7,7 @@ use tiebeam_topics::{GroupError, partition_of};
 use tiebeam_wire::{Incarnation, NodeId};
 use tokio::sync::mpsc;
 
-use crate::local::{Node, PATIENCE, text, until, values};
+use crate::local::{Node, PATIENCE, WAIT, text, values};
 use crate::remote::Remote;
 
 /// Passes the values on, and never finishes with the value `stuck`.
@@ -37,7 +37,7 @@ async fn source_commits_only_the_records_that_are_handled() {
     for expected in ["a", "b", "stuck"] {
         assert_eq!(tiebeam_world::timeout(PATIENCE, handled.recv()).await.unwrap().unwrap(), expected);
     }
-    until("an offset is committed", async || remote.committed("shop") >= Some(2)).await;
+    WAIT.until("an offset is committed", async || remote.committed("shop") >= Some(2)).await;
     running.stop().await;
     assert_eq!(remote.committed("shop"), Some(2));
 }
@@ -77,7 +77,7 @@ async fn record_that_is_given_up_is_a_whole_dead_letter_when_its_offset_is_commi
     let orders = pipeline.add(source_with_dead_letters("kafka", brokers, "shop", ["orders"], &node.topics, "failed"));
     pipeline.add(Stage::consumer("refuse", || RefuseKeys).attempts_max(1).subscribe(&orders, Subscription::default()));
     let running = pipeline.start(&system).await.unwrap();
-    until("all offsets are committed", async || remote.committed("shop") == Some(3)).await;
+    WAIT.until("all offsets are committed", async || remote.committed("shop") == Some(3)).await;
     let letters = node.records("failed", 0).await;
     assert_eq!(values(&letters), ["bad"]);
     assert_eq!(text(letters[0].key.as_ref()), "k");
@@ -113,17 +113,17 @@ async fn redrive_emits_a_letter_again_and_one_that_fails_again_waits_for_the_nex
     let refuse = Stage::consumer("refuse", move || RefuseFirst(2, sender.clone()));
     pipeline.add(refuse.attempts_max(1).subscribe(&orders, Subscription::default()));
     let running = pipeline.start(&system).await.unwrap();
-    until("the offset is committed", async || remote.committed("shop") == Some(1)).await;
+    WAIT.until("the offset is committed", async || remote.committed("shop") == Some(1)).await;
     assert!(matches!(node.topics.redrive("failed", "other", None).await, Err(GroupError::NotFound { .. })));
 
     let letters = node.topics.dead_letters("failed", "shop");
     assert_eq!(node.topics.redrive("failed", "shop", None).await.unwrap(), 1);
-    until("the request is served", async || letters.requested().await.unwrap().is_none()).await;
+    WAIT.until("the request is served", async || letters.requested().await.unwrap().is_none()).await;
     assert_eq!(values(&node.records("failed", 0).await), ["bad", "bad"]);
     assert!(handled.is_empty());
 
     assert_eq!(node.topics.redrive("failed", "shop", None).await.unwrap(), 1);
-    until("no letter is left", async || letters.count().await.unwrap() == 0).await;
+    WAIT.until("no letter is left", async || letters.count().await.unwrap() == 0).await;
     let Message { topic, record, .. } = handled.try_recv().unwrap();
     assert_eq!([&*topic, &text(record.key.as_ref()), &text(record.value.as_ref())], ["orders", "k", "bad"]);
     assert!(handled.is_empty());

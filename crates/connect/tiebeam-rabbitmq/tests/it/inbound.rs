@@ -6,7 +6,7 @@ use serde_json::json;
 use tiebeam_bridge::Direction::Inbound;
 use tiebeam_topics::batch::Record;
 
-use crate::node::{Node, TOPIC, text, until};
+use crate::node::{Node, TOPIC, WAIT, text};
 use crate::rabbit::{PASSWORD, Rabbit, USER, address, settings, string, table, variable, with_id};
 
 async fn publish_numbers(rabbit: &Rabbit, exchange: &str, numbers: Range<u64>) {
@@ -93,11 +93,11 @@ async fn topic_that_does_not_answer_holds_back_the_queue_and_gets_no_acknowledge
     let mut run = node.run(Inbound, settings(json!({"queue": "slow", "prefetch": 10}))).await;
     node.cut_off();
     publish_numbers(&rabbit, "slow", 0..100).await;
-    until(|| run.counts().lags.get("slow") == Some(&100)).await;
+    WAIT.until_true("the lag is 100", || run.counts().lags.get("slow") == Some(&100)).await;
     assert_eq!((rabbit.depth("slow").await, run.counts().copied), (90, 0));
     node.heal();
     assert_eq!(run.handled(100).await, [100, 0, 0]);
-    until(|| run.counts().lags.get("slow") == Some(&0)).await;
+    WAIT.until_true("the lag is 0", || run.counts().lags.get("slow") == Some(&0)).await;
 }
 
 #[tokio::test]

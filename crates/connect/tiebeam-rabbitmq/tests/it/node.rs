@@ -21,6 +21,7 @@ use tiebeam_topics::group::{AnnouncedMember, Coordinator, JoinError, Member};
 use tiebeam_topics::partition::Partition;
 use tiebeam_topics::settings::SettingChanges;
 use tiebeam_topics::{Offset, ReadOptions, Start, Topics};
+use tiebeam_wait::Wait;
 use tiebeam_wire::{GroupId, NodeId};
 use tiebeam_world::{Task, lock};
 use tokio::sync::watch;
@@ -28,6 +29,8 @@ use tokio::sync::watch;
 use crate::rabbit::{PASSWORD, within_a_minute};
 
 pub(crate) const TOPIC: &str = "orders";
+
+pub(crate) const WAIT: Wait = Wait::secs(60).every_ms(10);
 
 pub(crate) struct Node {
     pub(crate) topics: Topics,
@@ -79,7 +82,8 @@ impl Node {
     pub(crate) async fn run(&self, direction: Direction, settings: Value) -> Run {
         let declaration = declaration(direction, settings);
         let run = self.spawn(&declaration.name, RabbitMq.prepare(&declaration).unwrap());
-        until(|| run.counts().is_connected || run.task.is_finished()).await;
+        WAIT.until_true("the bridge is connected or has ended", || run.counts().is_connected || run.task.is_finished())
+            .await;
         run
     }
 
@@ -128,7 +132,10 @@ impl Run {
     /// Waits until so many messages are copied, skipped or dead letters, and returns these three numbers.
     pub(crate) async fn handled(&mut self, total: u64) -> [u64; 3] {
         let counts = || [self.counts().copied, self.counts().skipped, self.counts().dead_letters];
-        until(|| counts().iter().sum::<u64>() >= total || self.task.is_finished()).await;
+        WAIT.until_true("the bridge has counted all records or has ended", || {
+            counts().iter().sum::<u64>() >= total || self.task.is_finished()
+        })
+        .await;
         let counts = counts();
         assert!(!self.task.is_finished(), "{:?} after {counts:?}", (&mut self.task).await);
         counts
@@ -142,15 +149,6 @@ impl Run {
     pub(crate) async fn error(self) -> String {
         within_a_minute(self.task).await.unwrap().unwrap_err().to_string()
     }
-}
-
-pub(crate) async fn until(holds: impl Fn() -> bool) {
-    let poll = async {
-        while !holds() {
-            tiebeam_world::sleep(Duration::from_millis(10)).await;
-        }
-    };
-    within_a_minute(poll).await;
 }
 
 pub(crate) fn text(value: Option<&Bytes>) -> &str {

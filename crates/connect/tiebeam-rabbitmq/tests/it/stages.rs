@@ -11,7 +11,7 @@ use tiebeam_topics::batch::Record;
 use tiebeam_wire::{Incarnation, NodeId};
 
 use crate::connections::{pem, with_tls};
-use crate::node::until;
+use crate::node::WAIT;
 use crate::rabbit::{Rabbit, broker, string, table, within_a_minute};
 
 /// Counts records. It fails for the value `bad`, and never finishes one whose value is `stuck`.
@@ -48,9 +48,9 @@ async fn source_acknowledges_what_is_handled_and_returns_the_rest() {
     rabbit.declare("stage", table([])).await;
     let (pipeline, count) = start(&system, broker(), "stage").await;
     rabbit.publish_all("stage", vec![("to.a".to_owned(), BasicProperties::default(), b"a".to_vec()); 100]).await;
-    until(|| count() == 100).await;
+    WAIT.until_true("100 events arrive", || count() == 100).await;
     rabbit.publish("stage", "to.a", BasicProperties::default(), b"stuck").await;
-    until(|| count() == 101).await;
+    WAIT.until_true("one more event arrives", || count() == 101).await;
     // The stopped pipeline still exists, and keeps its events.
     pipeline.stop().await;
     let returned = async {
@@ -71,7 +71,7 @@ async fn source_consumes_again_after_the_broker_has_cancelled_it() {
     for round in 1..=2 {
         rabbit.declare("again", table([])).await;
         rabbit.publish("again", "to.a", BasicProperties::default(), b"a").await;
-        until(|| count() == round).await;
+        WAIT.until_true("the event of this round arrives", || count() == round).await;
     }
     within_a_minute(pipeline.drain()).await.unwrap();
 }

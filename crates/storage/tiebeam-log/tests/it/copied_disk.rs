@@ -9,7 +9,7 @@ use tiebeam_storage::disk::RealDisk;
 use tiebeam_wire::{Incarnation, NodeId};
 
 use crate::cluster::{Cluster, GROUP, NODES, command, quick, states};
-use crate::wait::until;
+use crate::wait::WAIT;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -36,12 +36,12 @@ async fn propose(cluster: &Cluster, value: u64) {
 }
 
 async fn until_admitted(cluster: &Cluster, copy: NodeId) {
-    until("the copy is admitted", || !cluster.dir(copy).join(COPIED_FILE).exists()).await;
+    WAIT.until_true("the copy is admitted", || !cluster.dir(copy).join(COPIED_FILE).exists()).await;
 }
 
 async fn until_waiting_for(cluster: &Cluster, copy: NodeId, voter: NodeId) {
     let awaited = || cluster.nodes[&copy].groups.awaited_admission().map(|awaited| awaited.voters);
-    until("the copy waits for the voter", || awaited() == Some(BTreeSet::from([voter]))).await;
+    WAIT.until_true("the copy waits for the voter", || awaited() == Some(BTreeSet::from([voter]))).await;
 }
 
 /// The voter that is away may form a majority with the original.

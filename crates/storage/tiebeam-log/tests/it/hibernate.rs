@@ -10,7 +10,7 @@ use tiebeam_wire::{GroupId, NodeId, Role};
 use tokio::sync::Semaphore;
 
 use crate::cluster::{Cluster, Journal, NODES, command, states};
-use crate::wait::poll_until;
+use crate::wait::UNLIMITED;
 
 /// Hibernates soon, and has long election timeouts, so that a slow machine doesn't look like a dead leader.
 fn config() -> GroupConfig {
@@ -28,7 +28,7 @@ fn count(cluster: &Cluster, node: NodeId, state: &str) -> usize {
 
 async fn until_hibernating(cluster: &Cluster, nodes: &[NodeId]) {
     let all_hibernate = |node: &NodeId| count(cluster, *node, "active") + count(cluster, *node, "quiesced") == 0;
-    poll_until(|| nodes.iter().all(all_hibernate)).await;
+    UNLIMITED.until_true("all replicas hibernate", || nodes.iter().all(all_hibernate)).await;
 }
 
 async fn hibernating_cluster() -> (Cluster, NodeId) {
@@ -50,7 +50,7 @@ async fn open_groups(cluster: &Cluster, count: u64, config: &GroupConfig) {
         for id in (100..100 + count).map(GroupId) {
             opened.push(cluster.nodes[&node].groups.open(id, &NODES, config.clone(), Journal::default).await.unwrap());
         }
-        poll_until(|| opened.iter().all(|group| group.leader().is_some())).await;
+        UNLIMITED.until_true("each group has a leader", || opened.iter().all(|group| group.leader().is_some())).await;
     };
     join_all(NODES.map(open_on)).await;
 }
@@ -118,7 +118,11 @@ async fn leader_sends_only_new_entries_after_hibernating() {
         for proposed in join_all((0..1_000).map(|n| group.propose(command(u64::MAX - n)))).await {
             proposed.unwrap();
         }
-        poll_until(|| group.commands(group.applied() - 1, 1).is_err() == is_purged).await;
+        UNLIMITED
+            .until_true("the log is purged as configured", || {
+                group.commands(group.applied() - 1, 1).is_err() == is_purged
+            })
+            .await;
         until_hibernating(&cluster, &NODES).await;
         let (_, before) = cluster.mesh.delivered();
         group.propose(command(1)).await.unwrap();
@@ -136,7 +140,7 @@ async fn hibernating_group_replaces_a_lost_leader_and_hibernates_without_it() {
     cluster.nodes[&leader].group.propose(command(2)).await.unwrap();
     until_hibernating(&cluster, &all_but(lost)).await;
     cluster.start_node(lost).await;
-    poll_until(|| states(&cluster) == [[1, 2]; 3]).await;
+    UNLIMITED.until_true("all replicas have both values", || states(&cluster) == [[1, 2]; 3]).await;
     until_hibernating(&cluster, &NODES).await;
 }
 
@@ -154,7 +158,7 @@ async fn leader_that_was_replaced_while_it_hibernated_serves_nothing() {
     assert!(matches!(read, Err(ProposeError::NotLeader { .. })), "{read:?}");
     assert!(matches!(written, Err(ProposeError::NotLeader { .. })), "{written:?}");
     cluster.mesh.heal(old);
-    poll_until(|| states(&cluster) == [[1, 2]; 3]).await;
+    UNLIMITED.until_true("all replicas have both values", || states(&cluster) == [[1, 2]; 3]).await;
 }
 
 /// Fails if a leader forgets a follower that gave no answer. This one never learns that it was disconnected.
@@ -167,16 +171,18 @@ async fn follower_that_missed_entries_while_it_hibernated_gets_them() {
     cluster.nodes[&leader].group.propose(command(2)).await.unwrap();
     until_hibernating(&cluster, &NODES).await;
     cluster.mesh.heal(follower);
-    poll_until(|| states(&cluster) == [[1, 2]; 3]).await;
+    UNLIMITED.until_true("all replicas have both values", || states(&cluster) == [[1, 2]; 3]).await;
 }
 
 #[tokio::test]
 async fn hibernating_leader_transfers_its_leadership() {
     let (cluster, old) = hibernating_cluster().await;
     cluster.nodes[&old].groups.transfer_leadership().await;
-    poll_until(|| cluster.nodes[&old].group.leader().is_some_and(|leader| leader != old)).await;
+    UNLIMITED
+        .until_true("another node leads", || cluster.nodes[&old].group.leader().is_some_and(|leader| leader != old))
+        .await;
     cluster.nodes[&cluster.leader().await].group.propose(command(2)).await.unwrap();
-    poll_until(|| states(&cluster) == [[1, 2]; 3]).await;
+    UNLIMITED.until_true("all replicas have both values", || states(&cluster) == [[1, 2]; 3]).await;
 }
 
 /// Fails if an idle replica keeps the tasks of its Raft core, or talks to others.
@@ -187,7 +193,7 @@ async fn idle_replicas_have_four_tasks_each_and_send_nothing() {
     let before = tasks();
     open_groups(&cluster, 50, &config()).await;
     until_hibernating(&cluster, &NODES).await;
-    poll_until(|| tasks() <= before + 50 * 3 * 4).await;
+    UNLIMITED.until_true("the tasks of the Raft cores have ended", || tasks() <= before + 50 * 3 * 4).await;
     // Only the nodes' announcements of their starts may follow, one to each other node.
     let (requests, _) = cluster.mesh.delivered();
     tiebeam_world::sleep(config().election_timeout.1 * 2).await;
@@ -205,7 +211,11 @@ async fn groups_quiesce_early_while_many_are_active() {
         ..config()
     };
     open_groups(&cluster, 140, &patient).await;
-    poll_until(|| NODES.into_iter().all(|node| count(&cluster, node, "active") <= 128)).await;
+    UNLIMITED
+        .until_true("at most 128 replicas of each node are active", || {
+            NODES.into_iter().all(|node| count(&cluster, node, "active") <= 128)
+        })
+        .await;
 }
 
 /// An empty state whose snapshots wait for a permit.

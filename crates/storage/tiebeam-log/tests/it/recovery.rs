@@ -13,7 +13,7 @@ use tiebeam_storage::{Config, SnapshotStore, Wal};
 use tiebeam_wire::{NodeId, Role};
 
 use crate::cluster::{GROUP, Journal, NODES, command, quick};
-use crate::wait::until;
+use crate::wait::WAIT;
 
 /// Votes and heartbeats are smaller than this.
 const LARGE_BYTES: usize = 2_000;
@@ -99,8 +99,8 @@ async fn start_all(mesh: &Mesh) -> Vec<Node> {
         Node::start(id, MemDisk::new(), Arc::new(link))
     };
     let nodes = join_all(NODES.map(start)).await;
-    until("all have caught up", || nodes.iter().all(|node| node.group.has_caught_up())).await;
-    until("a node leads", || nodes.iter().any(Node::leads)).await;
+    WAIT.until_true("all have caught up", || nodes.iter().all(|node| node.group.has_caught_up())).await;
+    WAIT.until_true("a node leads", || nodes.iter().any(Node::leads)).await;
     nodes
 }
 
@@ -118,13 +118,13 @@ async fn replica_has_not_caught_up_while_its_leader_is_too_slow_to_say_what_it_l
 
     first.lose_requests_from(LARGE_BYTES);
     let late = Node::start(late.id, late.disk.kill(), late.link).await;
-    until("the replica knows its leader", || late.group.leader() == Some(first.id)).await;
+    WAIT.until_true("the replica knows its leader", || late.group.leader() == Some(first.id)).await;
     tiebeam_world::sleep(Duration::from_secs(1)).await;
     assert!(!late.group.has_caught_up(), "the replica lacks a committed entry");
 
     late.link.is_slow.store(false, Ordering::SeqCst);
     first.lose_requests_from(usize::MAX);
-    until("the replica has caught up", || late.group.has_caught_up()).await;
+    WAIT.until_true("the replica has caught up", || late.group.has_caught_up()).await;
     assert_eq!(late.group.read(|journal| journal.seen.len()), 1);
 }
 
@@ -146,17 +146,17 @@ async fn replica_catches_up_although_the_next_leader_removes_its_entries() {
     let are_appended = || first.link.largest_lost_bytes.load(Ordering::SeqCst) > UNCOMMITTED * LARGE_BYTES;
     tokio::select! {
         answers = proposals => panic!("proposals ended without a majority: {answers:?}"),
-        () = until("the leader has appended all commands", are_appended) => {}
+        () = WAIT.until_true("the leader has appended all commands", are_appended) => {}
     }
     let term = first.term();
     let first = first.restart().await;
-    until("the node leads again", || first.leads() && first.term() > term).await;
+    WAIT.until_true("the node leads again", || first.leads() && first.term() > term).await;
 
     mesh.cut_off(first.id);
     others.iter().for_each(|node| node.lose_requests_from(usize::MAX));
-    until("another node leads", || others.iter().any(Node::leads)).await;
+    WAIT.until_true("another node leads", || others.iter().any(Node::leads)).await;
     assert!(!first.group.has_caught_up(), "the replica has entries that it hasn't applied");
     mesh.heal(first.id);
-    until("the replica has caught up", || first.group.has_caught_up()).await;
+    WAIT.until_true("the replica has caught up", || first.group.has_caught_up()).await;
     assert_eq!(first.group.read(|journal| journal.seen.clone()), [1]);
 }

@@ -8,7 +8,7 @@ use tiebeam_log::{ForceVoter, GroupConfig, Holders, ReplicaLogState, Snapshots};
 use tiebeam_wire::NodeId;
 
 use crate::cluster::{Cluster, NODES, command, quick, states};
-use crate::wait::poll_until;
+use crate::wait::UNLIMITED;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -42,7 +42,7 @@ async fn write_after_snapshot(cluster: &mut Cluster, restored: NodeId, away: Nod
 
 async fn until_all_have(cluster: &Cluster, values: &[u64]) {
     let has_all = |state: &Vec<u64>| values.iter().all(|value| state.contains(value));
-    poll_until(|| states(cluster).iter().all(has_all)).await;
+    UNLIMITED.until_true("all replicas have all values", || states(cluster).iter().all(has_all)).await;
 }
 
 /// Fails if the leader believes for good that the follower has the entries which it had acknowledged.
@@ -88,7 +88,9 @@ async fn group_waits_for_the_only_replica_with_the_acknowledged_entries() {
     cluster.mesh.delay_answers(Duration::from_millis(100));
     cluster.replace_disk(restored, snapshot);
     cluster.start_node(restored).await;
-    poll_until(|| cluster.nodes[&restored].groups.outdated() == [GROUP]).await;
+    UNLIMITED
+        .until_true("the restored replica is outdated", || cluster.nodes[&restored].groups.outdated() == [GROUP])
+        .await;
     cluster.stop_node(complete).await;
     cluster.mesh.delay_answers(Duration::ZERO);
 
@@ -120,7 +122,11 @@ async fn replica_keeps_committed_entries_that_its_leader_lacks() {
     write(&cluster, 4).await;
 
     cluster.start_node(complete).await;
-    poll_until(|| cluster.nodes[&complete].groups.status()[0].stopped.is_some()).await;
+    UNLIMITED
+        .until_true("the complete replica has stopped", || {
+            cluster.nodes[&complete].groups.status()[0].stopped.is_some()
+        })
+        .await;
     assert_eq!(cluster.nodes[&complete].groups.in_conflict(), [GROUP]);
 
     for node in NODES {
@@ -154,7 +160,9 @@ async fn replica_keeps_committed_entries_that_a_snapshot_of_its_leader_lacks() {
     write(&cluster, 5).await;
     cluster.start_node(complete).await;
 
-    poll_until(|| cluster.nodes[&complete].groups.in_conflict() == [GROUP]).await;
+    UNLIMITED
+        .until_true("the complete replica is in conflict", || cluster.nodes[&complete].groups.in_conflict() == [GROUP])
+        .await;
     assert_eq!(cluster.nodes[&complete].group.read(|state| state.seen.clone()), [1, 2, 3]);
 }
 
@@ -187,7 +195,11 @@ async fn restored_leader_does_not_repeat_a_term_that_it_has_forgotten() {
     }
 
     cluster.start_node(complete).await;
-    poll_until(|| cluster.nodes.values().any(|node| node.groups.in_conflict() == [GROUP])).await;
+    UNLIMITED
+        .until_true("a replica is in conflict", || {
+            cluster.nodes.values().any(|node| node.groups.in_conflict() == [GROUP])
+        })
+        .await;
 }
 
 /// A replica whose group has moved gets no append. Fails if its node would remove the only copy of the values.
@@ -203,7 +215,9 @@ async fn replica_that_gets_no_append_finds_out_that_it_has_the_last_copy() {
         let holders = Holders { voters: [restored, away].into(), ..Holders::default() };
         cluster.nodes[&node].groups.set_holders(|_, _| Some(holders.clone()));
     }
-    poll_until(|| cluster.nodes[&away].groups.status()[0].members.len() == 2).await;
+    UNLIMITED
+        .until_true("the group has two members", || cluster.nodes[&away].groups.status()[0].members.len() == 2)
+        .await;
 
     cluster.start_node(complete).await;
 

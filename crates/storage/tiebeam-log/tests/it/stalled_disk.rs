@@ -8,10 +8,10 @@ use std::time::Duration;
 
 use tiebeam_log::{GroupConfig, ProposeError, REPLICA_LAG_MAX};
 use tiebeam_storage::disk::{Disk, DiskFile, DiskLock, RealDisk, WatchedDisk};
+use tiebeam_wait::Wait;
 use tiebeam_wire::NodeId;
 
 use crate::cluster::{Cluster, GROUP, NODES, command, quick, states};
-use crate::wait::poll_until;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -130,7 +130,7 @@ async fn commit(cluster: &Cluster, value: u64) {
 
 /// Waits for at most half of the time after which a stalled disk answers by itself.
 async fn soon(condition: impl Fn() -> bool) {
-    tiebeam_world::timeout(TIMEOUT / 2, poll_until(condition)).await.expect("the condition comes true");
+    Wait::secs(TIMEOUT.as_secs() / 2).every_ms(5).until_true("the condition comes true", condition).await;
 }
 
 async fn tick_until(cluster: &Cluster, node: NodeId, condition: impl Fn() -> bool) {

@@ -13,7 +13,7 @@ use tiebeam_storage::disk::RealDisk;
 use tiebeam_storage::{Config, SnapshotStore, Wal};
 use tiebeam_wire::NodeId;
 
-use crate::wait::until;
+use crate::wait::WAIT;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -100,7 +100,7 @@ async fn write(cluster: &Cluster<Rows>, numbers: std::ops::Range<u32>) {
 
 async fn assert_all_have(cluster: &Cluster<Rows>, count: u64) {
     for node in cluster.nodes.values() {
-        until("the replica has all rows", || node.group.read(|rows| rows.count) == count).await;
+        WAIT.until_true("the replica has all rows", || node.group.read(|rows| rows.count) == count).await;
         assert_eq!(
             node.group.read(|rows| (rows.store.scan(b"row").count() as u64, rows.store.failure().is_none())),
             (count, true)
@@ -123,7 +123,10 @@ async fn rows_survive_restarts_and_reach_a_replica_that_has_lost_its_disk() {
     write(&cluster, 0..300).await;
     assert_all_have(&cluster, 300).await;
     let lost = follower(&cluster).await;
-    until("the buffer is small", || cluster.nodes[&lost].group.read(|rows| rows.store.buffered_bytes()) <= 4_096).await;
+    WAIT.until_true("the buffer is small", || {
+        cluster.nodes[&lost].group.read(|rows| rows.store.buffered_bytes()) <= 4_096
+    })
+    .await;
     cluster.stop_node(lost).await;
     let kept = files(cluster.dir(lost)).len();
     assert!((1..20).contains(&kept), "{kept} files are left of about 30 flushes");
@@ -166,7 +169,7 @@ async fn idle_replica_frees_the_files_of_deleted_rows() {
     client.propose(&route, "clear".into(), TIMEOUT).await.unwrap();
     assert_all_have(&cluster, 0).await;
     let node = follower(&cluster).await;
-    until("the files are gone", || files(cluster.dir(node)).is_empty()).await;
+    WAIT.until_true("the files are gone", || files(cluster.dir(node)).is_empty()).await;
     cluster.stop_node(node).await;
     cluster.start_node(node).await;
     write(&cluster, 0..1).await;
@@ -179,7 +182,7 @@ async fn replica_stops_at_a_damaged_row() {
     let mut cluster = start().await;
     write(&cluster, 0..100).await;
     let damaged = follower(&cluster).await;
-    until("all rows are there, some in files", || {
+    WAIT.until_true("all rows are there, some in files", || {
         cluster.nodes[&damaged].group.read(|rows| !rows.store.manifest().0.is_empty() && rows.count == 100)
     })
     .await;
@@ -199,7 +202,7 @@ async fn replica_stops_at_a_damaged_row() {
     let (client, route) = cluster.client();
     assert_eq!(client.propose(&route, "row 0".into(), TIMEOUT).await.unwrap(), "old");
     let stopped = || cluster.nodes[&damaged].groups.status().remove(0).stopped;
-    until("the replica has stopped", || stopped().is_some()).await;
+    WAIT.until_true("the replica has stopped", || stopped().is_some()).await;
     assert!(stopped().unwrap().contains(".rows is corrupt; hint: tiebeam storage repair"), "{:?}", stopped());
 }
 

@@ -1,4 +1,7 @@
-//! Polls a condition until it holds.
+//! Polls a condition until it holds, and panics if it doesn't in time.
+//!
+//! `tiebeam-testkit` re-exports all of this. The tests of low crates use this crate directly, so that they don't wait
+//! for a whole node to compile.
 
 use std::fmt::Debug;
 use std::time::{Duration, Instant};
@@ -29,6 +32,12 @@ impl Wait {
         Self { timeout: Duration::from_secs(seconds), interval: Duration::from_millis(20) }
     }
 
+    /// Waits until the test runner ends the test, with 20 ms between checks.
+    #[must_use]
+    pub const fn unlimited() -> Self {
+        Self::secs(u64::MAX)
+    }
+
     /// Sets the pause between checks.
     #[must_use]
     pub const fn every_ms(mut self, interval_ms: u64) -> Self {
@@ -45,6 +54,24 @@ impl Wait {
         };
         let result = tiebeam_world::timeout(self.timeout, holds).await;
         assert!(result.is_ok(), "timed out waiting for: {what}");
+    }
+
+    /// Waits until a `condition` that awaits nothing holds. The future is `Send` if `condition` is.
+    pub async fn until_true(self, what: &str, mut condition: impl FnMut() -> bool) {
+        // This doesn't call `until`: the compiler often can't prove that the future of an `AsyncFnMut` is `Send`.
+        let holds = async {
+            while !condition() {
+                tiebeam_world::sleep(self.interval).await;
+            }
+        };
+        let result = tiebeam_world::timeout(self.timeout, holds).await;
+        assert!(result.is_ok(), "timed out waiting for: {what}");
+    }
+
+    /// Waits until `read` returns a value, and returns that value.
+    pub async fn until_some<T: Debug>(self, what: &str, read: impl AsyncFnMut() -> Option<T>) -> T {
+        let found = self.until_value(what, read, Option::is_some).await;
+        found.expect("the condition accepts only `Some`")
     }
 
     /// Waits until `read` returns a value that satisfies `condition`, and returns that value. The panic shows the last
@@ -111,6 +138,23 @@ mod tests {
         let mut numbers = 1..10;
         let found = Wait::secs(60).block_until_value("three", || numbers.next(), |number| *number >= Some(3));
         assert_eq!(found, Some(3));
+    }
+
+    #[tokio::test]
+    async fn plain_condition_is_checked_until_it_holds_also_in_a_spawned_task() {
+        let mut numbers = 1..10;
+        let wait = async move {
+            Wait::unlimited().every_ms(1).until_true("three", || numbers.next() == Some(3)).await;
+            numbers.next()
+        };
+        assert_eq!(tiebeam_world::spawn("wait", wait).await.unwrap(), Some(4));
+    }
+
+    #[tokio::test]
+    async fn first_value_that_is_present_is_returned() {
+        let mut answers = [None, Some(1), Some(2)].into_iter();
+        let found = Wait::secs(60).until_some("an answer", async || answers.next().flatten()).await;
+        assert_eq!(found, 1);
     }
 
     #[test]
