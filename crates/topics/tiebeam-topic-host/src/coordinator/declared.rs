@@ -3,6 +3,8 @@
 
 use std::collections::BTreeMap;
 
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Deserializer};
 use serde_json::Value;
 use tiebeam_api::bridge::DECLARED_PREFIX;
 use tiebeam_api::route::ROUTES_PREFIX;
@@ -19,8 +21,46 @@ const PREFIXES: [(&str, &str); 2] =
 /// A route or a bridge.
 pub(crate) struct Declaration {
     pub(crate) group: String,
-    /// The types of specs refuse the fields that a newer program may have stored.
-    spec: Value,
+    spec: Spec,
+}
+
+/// The value of a declaration's key.
+#[derive(Default, Deserialize)]
+struct Stored {
+    #[serde(default, deserialize_with = "field_or_default")]
+    spec: Spec,
+}
+
+/// The fields of a route's or a bridge's spec that decide which topics it reads. The types of whole specs refuse the
+/// fields that a newer program may have stored. Here, a field that can't be read counts as absent, and the others stay.
+#[derive(Default, Deserialize)]
+struct Spec {
+    #[serde(default, deserialize_with = "field_or_default")]
+    from: Source,
+    #[serde(default, deserialize_with = "field_or_default")]
+    to: Target,
+}
+
+#[derive(Default, Deserialize)]
+struct Source {
+    #[serde(default, deserialize_with = "field_or_default")]
+    topic: Option<String>,
+    /// A [`Pattern`]. If it is valid, `topic` is ignored.
+    #[serde(default, deserialize_with = "field_or_default")]
+    topics: Option<String>,
+}
+
+#[derive(Default, Deserialize)]
+struct Target {
+    #[serde(default, deserialize_with = "field_or_default")]
+    kafka: KafkaTarget,
+}
+
+#[derive(Default, Deserialize)]
+struct KafkaTarget {
+    /// The [`Template`] for the names of the copies.
+    #[serde(default, deserialize_with = "field_or_default")]
+    topics: Option<String>,
 }
 
 impl Declaration {
@@ -28,9 +68,10 @@ impl Declaration {
         let mut all = Vec::new();
         for (key_prefix, group_prefix) in PREFIXES {
             for pair in kv.list(key_prefix).await? {
-                let stored: Value = serde_json::from_slice(&pair.value).unwrap_or_default();
+                let json: Value = serde_json::from_slice(&pair.value).unwrap_or_default();
+                let stored: Stored = read_or_default(json);
                 let group = format!("{group_prefix}{}", &pair.key[key_prefix.len()..]);
-                all.push(Self { group, spec: stored["spec"].clone() });
+                all.push(Self { group, spec: stored.spec });
             }
         }
         Ok(all)
@@ -38,8 +79,8 @@ impl Declaration {
 
     /// Returns those of `topics` that it names, or that its pattern selects.
     pub(crate) fn sources(&self, topics: &[String]) -> Vec<String> {
-        let Some(Ok(pattern)) = self.spec["from"]["topics"].as_str().map(Pattern::new) else {
-            let named = self.spec["from"]["topic"].as_str();
+        let Some(Ok(pattern)) = self.spec.from.topics.as_deref().map(Pattern::new) else {
+            let named = self.spec.from.topic.as_deref();
             return topics.iter().filter(|topic| named == Some(topic.as_str())).cloned().collect();
         };
         let mut selected: BTreeMap<String, ()> = topics.iter().map(|topic| (topic.clone(), ())).collect();
@@ -49,11 +90,11 @@ impl Declaration {
 
     /// Returns whether its pattern may leave `topic` out as the copy of another one.
     fn may_have_copied(&self, topic: &str) -> bool {
-        self.spec["from"]["topics"].is_string() && self.template().may_have_renamed(topic)
+        self.spec.from.topics.is_some() && self.template().may_have_renamed(topic)
     }
 
     fn template(&self) -> Template {
-        match self.spec["to"]["kafka"]["topics"].as_str().map(Template::new) {
+        match self.spec.to.kafka.topics.as_deref().map(Template::new) {
             Some(Ok(template)) => template,
             _ => Template::same(),
         }
@@ -71,6 +112,15 @@ pub(super) async fn groups(kv: &Kv, catalog: &dyn TopicAdmin, topic: &str) -> Re
     Ok(declarations.into_iter().map(|declaration| declaration.group).collect())
 }
 
+fn field_or_default<'de, D: Deserializer<'de>, T: DeserializeOwned + Default>(field: D) -> Result<T, D::Error> {
+    Value::deserialize(field).map(read_or_default)
+}
+
+fn read_or_default<T: DeserializeOwned + Default>(json: Value) -> T {
+    // Serde would also take a list for a struct.
+    if json.is_array() { T::default() } else { serde_json::from_value(json).unwrap_or_default() }
+}
+
 #[cfg(test)]
 mod tests {
     use serde_json::json;
@@ -81,8 +131,20 @@ mod tests {
     fn bridge_with_a_pattern_is_a_reader_of_the_topics_that_it_would_copy() {
         let spec = json!({ "from": { "topics": ".*orders" }, "to": { "kafka": { "topics": "a.{topic}" } } });
         let all = ["orders", "data.orders", "payments", "tiebeam.delayed.orders", "b.a.orders"].map(str::to_owned);
-        let bridge = Declaration { group: String::new(), spec };
+        let bridge = Declaration { group: String::new(), spec: read_or_default(spec) };
         assert_eq!(bridge.sources(&all), ["data.orders", "orders"]);
         assert!(bridge.may_have_copied("b.a.orders"));
+    }
+
+    #[test]
+    fn unknown_and_unreadable_fields_hide_no_others() {
+        let all = ["orders", "payments"].map(str::to_owned);
+        let sources = |spec: Value| Declaration { group: String::new(), spec: read_or_default(spec) }.sources(&all);
+
+        assert_eq!(sources(json!({ "from": { "topic": "orders", "newer": 1 }, "newer": 1 })), ["orders"]);
+        assert_eq!(sources(json!({ "from": { "topic": "orders", "topics": 1 }, "to": "elsewhere" })), ["orders"]);
+        assert_eq!(sources(json!({ "from": { "topics": "pay.*" }, "to": { "kafka": 1 } })), ["payments"]);
+        assert!(sources(json!({ "from": ["orders"] })).is_empty());
+        assert!(sources(Value::Null).is_empty());
     }
 }
