@@ -15,6 +15,7 @@ use std::process::ExitCode;
 
 use anyhow::{Result, ensure};
 use clap::{Args, Subcommand};
+use serde_json::json;
 use tiebeam_api::operations::{CreateTopic, DeleteTopic, GetTopicSettings, ListTopics};
 use tiebeam_api::{TopicOptions, TopicView};
 
@@ -24,7 +25,7 @@ pub use self::transaction::Args as TransactionArgs;
 use crate::application::{KindArgs, apply_kind};
 use crate::dependents::{warn_of_dependents, warn_of_queues};
 use crate::http::{self, Node};
-use crate::output::{Output, may_continue, show, stdout};
+use crate::output::{Output, may_continue, report, show};
 
 /// The commands about topics.
 #[derive(Debug, Subcommand)]
@@ -143,7 +144,7 @@ impl Node {
                 ensure!(dependents == 0 || yes || may_continue()?, "topic {topic} isn't deleted");
 
                 self.send(DeleteTopic::new(&topic))?;
-                Ok(writeln!(stdout(), "topic {topic} is deleted")?)
+                report(output, &json!({ "deleted": topic }), &format!("topic {topic} is deleted"))
             }
             TopicCommand::Produce(args) => self.produce(&args, output),
             TopicCommand::Consume(args) => self.consume(&args, output),

@@ -131,9 +131,13 @@ async fn bad_record_is_retried_and_dead_lettered_without_blocking_others() {
     let billing = consume(&topics, "orders", "billing", &again).await;
     again.until(|seen| seen == ["two", "once"]).await;
     billing.stop().await;
-    file.run_ok(&["group", "delete", "orders", "billing"]);
+    let deleted = file.run_ok(&["group", "delete", "orders", "billing", "--output", "json"]);
+    assert_eq!(deleted, "{\"deleted\":\"billing\"}\n");
     let (code, printed) = file.tiebeam(&["group", "describe", "orders", "billing"]);
     assert_eq!((code, printed.as_str()), (1, "error: topic orders has no group \"billing\"\n"));
+
+    let deleted = file.run_ok(&["topic", "delete", "orders", "--output", "json"]);
+    assert_eq!(deleted, "{\"deleted\":\"orders\"}\n");
 }
 
 async fn consume(topics: &Topics, topic: &str, group: &str, seen: &Seen) -> Consumption {

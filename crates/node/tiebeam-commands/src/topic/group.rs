@@ -6,6 +6,7 @@ use std::io::Write;
 use anyhow::{Result, ensure};
 use clap::Subcommand;
 use serde::Serialize;
+use serde_json::json;
 use tiebeam_admin_client::ErrorKind;
 use tiebeam_api::operations::{
     DeleteGroup, GetGroup, ListGroups, ListLosses, ListTopicGroups, ListTopics, RedriveGroup, ResetGroup,
@@ -15,7 +16,7 @@ use tiebeam_topics::group::dead_letter_topic;
 use tiebeam_topics::loss::Reader;
 
 use crate::http::{self, Node};
-use crate::output::{Output, loss, show, stdout, warn};
+use crate::output::{Output, loss, report, show, stdout, warn};
 
 /// The arguments of `tiebeam group`.
 #[derive(Debug, clap::Args)]
@@ -144,7 +145,7 @@ pub(super) fn run(args: Args) -> Result<()> {
         }
         GroupCommand::Delete { topic, group } => {
             node.send(DeleteGroup::new(&topic, &group))?;
-            Ok(writeln!(stdout(), "group {group} of {topic} is deleted")?)
+            report(output, &json!({ "deleted": group }), &format!("group {group} of {topic} is deleted"))
         }
     }
 }
