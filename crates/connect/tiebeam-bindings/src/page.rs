@@ -6,7 +6,9 @@ use tiebeam_admin::Access;
 use tiebeam_api::binding::{Bindings, origin};
 use tiebeam_api::operations::{DeleteBinding, GetBindings};
 use tiebeam_dashboard::elements::empty;
-use tiebeam_dashboard::{Actions, Address, Context, Done, Fields, Group, Page, PageError, Pages, View, link, resource};
+use tiebeam_dashboard::{
+    Actions, Address, Context, Done, Fields, Group, Page, PageError, Pages, ResourceKind, View, link, resource,
+};
 use tiebeam_secrets::redacted_url;
 
 /// A binding, a connection or a substitution.
@@ -16,10 +18,14 @@ struct Row {
     target: String,
 }
 
+const BINDINGS: ResourceKind = ResourceKind::new("bindings").with_link(|_| Some(link("bindings", &[])));
+
 pub(crate) fn pages() -> Pages {
     let page = Page::new("bindings", Access::VIEWER, |context, address| view(context, address).boxed())
         .on_submit(Access::ADMINISTRATOR, |context, address, fields| change(context, address, fields).boxed());
     Pages::from_iter([page.in_navigation(Group::Workflows, "Bindings", None)])
+        .with_kinds(&[BINDINGS])
+        .with_hidden_kinds(&["connections", "substitutions"])
 }
 
 async fn view(context: &Context, address: &Address) -> Result<View, PageError> {

@@ -9,13 +9,15 @@ use tiebeam_api::operations::{
 };
 use tiebeam_dashboard::elements::{Tone, count, empty, lost, state, time, unknown};
 use tiebeam_dashboard::{
-    Actions, Address, Component, Context, Done, Group, Page, PageError, Pages, View, link, resource,
+    Actions, Address, Component, Context, Done, Group, Page, PageError, Pages, ResourceKind, View, link, resource,
 };
 use tiebeam_declared::Store;
 use tiebeam_topic_host::elements::dead_letters;
 
 const NOTICES: &[(&str, &str)] =
     &[("bridge-paused", "The bridge is paused."), ("bridge-resumed", "The bridge is resumed.")];
+
+const BRIDGES: ResourceKind = ResourceKind::new("bridges").with_link(|name| Some(link("bridge", &[("name", name)])));
 
 pub(crate) fn pages(store: &Store) -> Pages {
     Pages::from_iter([
@@ -28,6 +30,7 @@ pub(crate) fn pages(store: &Store) -> Pages {
             .on_submit(Access::OPERATOR, |context, address, _| change(context, address).boxed()),
     ])
     .with_notices(NOTICES)
+    .with_kinds(&[BRIDGES])
 }
 
 async fn list(store: Store, context: &Context, address: &Address) -> Result<View, PageError> {
@@ -91,7 +94,7 @@ fn table(bridges: &[BridgeView]) -> Markup {
 fn row(bridge: &BridgeView) -> Markup {
     html! {
         tr data-key=(bridge.name) {
-            td { (resource::name_link("bridges", &bridge.name)) }
+            td { (BRIDGES.name_link(&bridge.name)) }
             td { (bridge.from) }
             td { (bridge.to) }
             td { (state(tone(bridge), bridge.state.as_str())) }

@@ -7,13 +7,15 @@ use tiebeam_api::operations::{DeleteRoute, GetRoute, GetRouteSpec, ListRoutes, P
 use tiebeam_api::route::{RouteState, RouteView};
 use tiebeam_dashboard::elements::{Tone, count, empty, lost, state, time, unknown};
 use tiebeam_dashboard::{
-    Actions, Address, Component, Context, Done, Group, Page, PageError, Pages, View, link, resource,
+    Actions, Address, Component, Context, Done, Group, Page, PageError, Pages, ResourceKind, View, link, resource,
 };
 use tiebeam_declared::Store;
 use tiebeam_topic_host::elements::dead_letters;
 
 const NOTICES: &[(&str, &str)] =
     &[("route-paused", "The route is paused."), ("route-resumed", "The route is resumed.")];
+
+const ROUTES: ResourceKind = ResourceKind::new("routes").with_link(|name| Some(link("route", &[("name", name)])));
 
 pub(crate) fn pages(store: &Store) -> Pages {
     Pages::from_iter([
@@ -26,6 +28,7 @@ pub(crate) fn pages(store: &Store) -> Pages {
             .on_submit(Access::OPERATOR, |context, address, _| change(context, address).boxed()),
     ])
     .with_notices(NOTICES)
+    .with_kinds(&[ROUTES])
 }
 
 async fn list(store: Store, context: &Context, address: &Address) -> Result<View, PageError> {
@@ -92,7 +95,7 @@ fn table(routes: &[RouteView]) -> Markup {
 fn row(route: &RouteView) -> Markup {
     html! {
         tr data-key=(route.name) {
-            td { (resource::name_link("routes", &route.name)) }
+            td { (ROUTES.name_link(&route.name)) }
             td { (route.from) }
             td { (route.to) }
             td { (state(tone(route), route.state.as_str())) }

@@ -20,6 +20,7 @@ pub(crate) fn pages() -> Pages {
         Page::new("backup-jobs", Access::VIEWER, |context, _| jobs(context).boxed()),
     ])
     .with_notices(&[("backup-job-started", "The job has started.")])
+    .with_problem_link("job", |_| Some(link("backups", &[])))
 }
 
 /// Begins one of the two pages, which share an entry in the navigation.

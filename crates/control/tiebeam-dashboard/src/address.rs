@@ -85,21 +85,6 @@ pub fn link(page: &str, query: &[(&str, &str)]) -> String {
     link
 }
 
-/// Links to the page of a resource whose kind is in the plural; none if it has no page.
-pub(crate) fn resource_link(kind: &str, name: &str) -> Option<String> {
-    let page = kind.strip_suffix('s')?;
-    Some(match page {
-        "group" | "queue" => {
-            let (topic, name) = name.split_once('/')?;
-            link(page, &[("topic", topic), ("name", name)])
-        }
-        "alert-rule" | "bridge" | "definition" | "deployment" | "model" | "route" | "schedule" | "schema" | "topic"
-        | "user" => link(page, &[("name", name)]),
-        "binding" => link("bindings", &[]),
-        _ => return None,
-    })
-}
-
 fn encode(text: &str, link: &mut String) {
     const ENCODED: &AsciiSet =
         &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~').remove(b'/').remove(b':').remove(b',');

@@ -46,7 +46,7 @@ impl Dashboard {
     /// Makes a dashboard of the pages about nodes and actors, and of `pages`.
     ///
     /// # Panics
-    /// Panics if two pages have the same name or shortcut, or two notices the same key.
+    /// Panics if two pages have the same name or shortcut, two notices the same key, or two kinds the same name.
     #[must_use]
     pub fn new(pages: Pages) -> Self {
         let pages = pages::base().merge(pages);

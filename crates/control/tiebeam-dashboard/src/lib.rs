@@ -4,7 +4,7 @@
 //! sends the parts of its page that changed.
 //!
 //! The page of a [`resource`] runs admin operations through its [`Context`], so it follows the roles and checks of the
-//! API.
+//! API. A subsystem declares each [`ResourceKind`] beside its pages, so that other pages can link to them.
 //!
 //! A [`Dashboard`] has the pages about nodes and actors, and the [`Pages`] that it is given. [`pages`] has those of
 //! keys and settings. A subsystem declares a page in one place:
@@ -38,6 +38,7 @@ mod frame;
 pub mod graph_layout;
 pub mod health;
 pub mod history;
+mod kinds;
 mod live;
 mod ordered_json;
 mod overview;
@@ -47,6 +48,7 @@ pub mod pages;
 mod problems;
 pub mod report;
 pub mod resource;
+mod resource_kind;
 pub mod sample;
 pub mod secrets;
 mod sign_in;
@@ -61,4 +63,5 @@ pub use form::{Done, Fields};
 pub use overview::{GroupList, Overview, RenderOverview};
 pub use page::{Group, Page, Pages};
 pub use page_error::PageError;
+pub use resource_kind::{LinkByName, ResourceKind};
 pub use view::View;

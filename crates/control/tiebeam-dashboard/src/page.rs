@@ -13,8 +13,10 @@ use crate::assets::Assets;
 use crate::component::Component;
 use crate::context::Context;
 use crate::form::{Done, Fields};
+use crate::kinds::Kinds;
 use crate::overview::RenderOverview;
 use crate::page_error::PageError;
+use crate::resource_kind::{LinkByName, ResourceKind};
 use crate::sample::Recorder;
 use crate::view::View;
 
@@ -135,6 +137,7 @@ pub(crate) struct ChaosPart {
 pub struct Pages {
     pages: Vec<Page>,
     notices: Vec<(&'static str, &'static str)>,
+    pub(crate) kinds: Kinds,
     pub(crate) recorders: Vec<Recorder>,
     pub(crate) overviews: Vec<RenderOverview>,
     pub(crate) chaos_parts: Vec<ChaosPart>,
@@ -154,6 +157,35 @@ impl Pages {
     #[must_use]
     pub fn with_notices(mut self, notices: &[(&'static str, &'static str)]) -> Self {
         self.notices.extend(notices);
+        self
+    }
+
+    /// Declares the kinds of resources that these pages show.
+    #[must_use]
+    pub fn with_kinds(mut self, kinds: &[ResourceKind]) -> Self {
+        self.kinds.resources.extend(kinds);
+        self
+    }
+
+    /// Links the problems whose object has the kind `object_kind`. Default: the link of its [`ResourceKind`], if any.
+    #[must_use]
+    pub fn with_problem_link(mut self, object_kind: &'static str, link: LinkByName) -> Self {
+        self.kinds.problem_links.push((object_kind, link));
+        self
+    }
+
+    /// Keeps kinds through which no data flows out of the drawing of the application. A subsystem that refers to such
+    /// a kind hides it too, if the program may lack the kind's own subsystem.
+    #[must_use]
+    pub fn with_hidden_kinds(mut self, kinds: &[&'static str]) -> Self {
+        self.kinds.hidden.extend(kinds);
+        self
+    }
+
+    /// Exempts the names that end in `suffix` from [`ResourceKind::always_listed`].
+    #[must_use]
+    pub fn with_unlisted_suffix(mut self, suffix: &'static str) -> Self {
+        self.kinds.unlisted_suffixes.push(suffix);
         self
     }
 
@@ -189,6 +221,7 @@ impl Pages {
     #[must_use]
     pub fn merge(mut self, other: Self) -> Self {
         self.pages.extend(other.pages);
+        self.kinds.extend(other.kinds);
         self.recorders.extend(other.recorders);
         self.overviews.extend(other.overviews);
         self.chaos_parts.extend(other.chaos_parts);
@@ -229,12 +262,13 @@ impl Pages {
         entries
     }
 
-    /// Describes a name, shortcut or notice that is declared twice.
+    /// Describes a name, shortcut, notice or kind that is declared twice.
     pub(crate) fn duplicate(&self) -> Option<String> {
         let names = self.iter().map(|page| format!("page {:?}", page.name));
         let shortcuts = self.iter().filter_map(|page| Some(format!("shortcut {:?}", page.entry?.shortcut?)));
         let notices = self.notices.iter().map(|(key, _)| format!("notice {key:?}"));
+        let kinds = self.kinds.resources.iter().map(|kind| format!("kind {:?}", kind.plural));
         let mut seen = std::collections::BTreeSet::new();
-        names.chain(shortcuts).chain(notices).find(|declared| !seen.insert(declared.clone()))
+        names.chain(shortcuts).chain(notices).chain(kinds).find(|declared| !seen.insert(declared.clone()))
     }
 }

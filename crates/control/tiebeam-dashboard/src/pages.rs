@@ -17,6 +17,7 @@ use futures::FutureExt as _;
 use tiebeam_admin::Access;
 use tiebeam_api::links::LinkMatrix;
 
+use crate::address::link;
 use crate::page::{Group, Page, Pages};
 use crate::{resource, sign_in};
 
@@ -55,6 +56,11 @@ pub(crate) fn base() -> Pages {
             .in_navigation(Group::Tools, "Chaos mode", Some('x')),
         Page::new("sign-in", Access::Public, |_, _| async { Ok(sign_in::view("", "")) }.boxed()),
     ])
+    .with_hidden_kinds(&["acls", "quotas", "secrets", "settings", "users"])
+    .with_problem_link("node", |_| Some("#nodes".to_owned()))
+    .with_problem_link("node_resource", |_| Some("#nodes".to_owned()))
+    .with_problem_link("raft_group", |_| Some("#groups".to_owned()))
+    .with_problem_link("service", |_| Some(link("services", &[])))
     .with_notices(resource::NOTICES)
     .with_notices(&[
         ("chaos-started", "Chaos mode has started."),
@@ -68,6 +74,7 @@ pub(crate) fn base() -> Pages {
 pub fn links(matrix: impl Fn() -> LinkMatrix + Send + Sync + 'static) -> Pages {
     let page = Page::new("links", Access::VIEWER, move |_, _| std::future::ready(Ok(links::view(&matrix()))).boxed());
     Pages::from_iter([page.in_navigation(Group::Nodes, "Links", None)])
+        .with_problem_link("link", |_| Some(link("links", &[])))
 }
 
 /// Returns the pages of users, ACLs and quotas.

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use maud::{Markup, html};
 use tiebeam_admin::AccessRole;
-use tiebeam_api::problems::{ClusterProblem, ProblemObject, Severity};
+use tiebeam_api::problems::{ClusterProblem, Severity};
 
-use crate::address::{link, resource_link};
 use crate::elements::{Tone, finding, state, time};
+use crate::kinds::Kinds;
 
 /// The number of problems that are shown at once. The others are folded.
 const PROBLEMS_SHOWN: usize = 7;
@@ -16,11 +16,11 @@ const PROBLEMS_SHOWN: usize = 7;
 const OF_A_KIND_SHOWN: usize = 3;
 
 /// Lists all problems. Visitors without a role don't get their causes.
-pub(crate) fn list(problems: &[ClusterProblem], role: Option<AccessRole>) -> Markup {
+pub(crate) fn list(problems: &[ClusterProblem], role: Option<AccessRole>, kinds: &Kinds) -> Markup {
     if problems.is_empty() {
         return html! { p.notice.all-clear { "No problems: all checks pass." } };
     }
-    folded(problems.iter().map(|problem| (&problem.kind, row(problem, role))))
+    folded(problems.iter().map(|problem| (&problem.kind, row(problem, role, kinds))))
 }
 
 /// Shows the first rows of each kind, and folds the others.
@@ -64,48 +64,16 @@ pub(crate) fn label(problem: &ClusterProblem) -> (Tone, String) {
     }
 }
 
-fn row(problem: &ClusterProblem, role: Option<AccessRole>) -> Markup {
+fn row(problem: &ClusterProblem, role: Option<AccessRole>, kinds: &Kinds) -> Markup {
     let details = html! {
         @if let Some(cause) = &problem.cause {
             div { @if role.is_some() { (cause) } @else { a href="sign-in" { "Sign in to see the cause." } } }
         }
         "What to do: " (problem.remedy) " · Since " (time(problem.since_ms.cast_signed()))
-        @if let Some(page) = page_of(&problem.object) { " · " a href=(page) { "Open " (problem.object.name) } }
+        @if let Some(page) = kinds.problem_link(&problem.object) { " · " a href=(page) { "Open " (problem.object.name) } }
     };
     let (tone, words) = label(problem);
     finding(tone, &words, &problem.what, details)
-}
-
-/// Returns whether a problem is about the resource `name`, whose kind is in the plural.
-pub(crate) fn concerns(problem: &ClusterProblem, kind: &str, name: &str) -> bool {
-    let is_of_kind = match problem.object.kind.as_str() {
-        "reader" => matches!(kind, "groups" | "queues"),
-        "service" => kind == "deployments",
-        "definition" => matches!(kind, "definitions" | "workflow-code"),
-        singular => kind.strip_suffix('s') == Some(singular),
-    };
-    is_of_kind && problem.object.name == name
-}
-
-/// Links to the page that shows an object, if there is one.
-fn page_of(object: &ProblemObject) -> Option<String> {
-    let kind = object.kind.as_str();
-    let name = object.name.as_str();
-    Some(match kind {
-        _ if name == ProblemObject::OMITTED => return None,
-        "node" | "node_resource" => "#nodes".to_owned(),
-        "raft_group" => "#groups".to_owned(),
-        "bridge" | "deployment" | "group" | "model" | "queue" | "route" | "schedule" | "topic" => {
-            resource_link(&format!("{kind}s"), name)?
-        }
-        "reader" => link("topic", &[("name", name.split_once('/')?.0)]),
-        "job" => link("backups", &[]),
-        "definition" => link("workflows", &[("definition", name)]),
-        "durable_kind" => link("durable-kind", &[("kind", name)]),
-        // These have only a list.
-        "alert" | "link" | "pipeline" | "resource" | "service" => format!("{kind}s"),
-        _ => return None,
-    })
 }
 
 #[cfg(test)]
@@ -113,13 +81,14 @@ mod tests {
     use tiebeam_api::problems::{Area, ProblemType};
 
     use super::*;
+    use crate::kinds::examples::kinds;
 
     #[test]
     fn everybody_sees_a_problem_and_only_a_role_its_cause() {
         let problem = ProblemType::warning("far_behind", "group", Area::Topics).of("orders/a/b", "<b> lags", "hurry");
         let problems = [problem.because("<secret>").since(1_766_320_265_000)];
         for role in [None, Some(AccessRole::Viewer)] {
-            let html = list(&problems, role).into_string();
+            let html = list(&problems, role, &kinds()).into_string();
             for text in
                 ["far behind", "&lt;b&gt; lags", "hurry", "2025-12-21 12:31:05", "group?topic=orders&amp;name=a"]
             {
@@ -131,9 +100,9 @@ mod tests {
 
     #[test]
     fn only_an_empty_list_has_no_problems() {
-        assert!(list(&[], None).into_string().contains("No problems"));
+        assert!(list(&[], None, &kinds()).into_string().contains("No problems"));
         let silent = ProblemType::unknown("node_silent", "node", Area::Nodes).of("core-2", "", "");
-        let html = list(&[silent], None).into_string();
+        let html = list(&[silent], None, &kinds()).into_string();
         assert!(html.contains(">unknown<") && !html.contains("No problems"), "{html}");
     }
 }

@@ -6,7 +6,7 @@ use tiebeam_api::Operation;
 use tiebeam_api::operations::ListReferences;
 use tiebeam_api::problems::ClusterProblem;
 
-use crate::address::{Address, link, resource_link};
+use crate::address::{Address, link};
 use crate::context::{Context, OPTIONAL_TIMEOUT};
 use crate::elements::{Tone, data, empty, finding, pager};
 use crate::form::Fields;
@@ -38,7 +38,7 @@ pub async fn view(context: &Context, kind: &'static str, name: &str) -> View {
 
 /// Lists the problems of a resource.
 pub async fn problems_of(context: &Context, kind: &str, name: &str) -> Markup {
-    problems_where(context, |problem| problems::concerns(problem, kind, name)).await
+    problems_where(context, |problem| context.pages.kinds.concerns(problem, kind, name)).await
 }
 
 /// Lists some of the cluster's problems; nothing if there are none.
@@ -52,7 +52,7 @@ pub async fn problems_where(context: &Context, selects: impl Fn(&ClusterProblem)
         );
     };
     let found: Vec<_> = all.problems.iter().filter(|problem| selects(problem)).cloned().collect();
-    html! { @if !found.is_empty() { (problems::list(&found, context.role)) } }
+    html! { @if !found.is_empty() { (problems::list(&found, context.role, &context.pages.kinds)) } }
 }
 
 /// Shows the spec that `operation` returns, or why the user doesn't get it.
@@ -98,9 +98,9 @@ pub async fn check_unused(context: &Context, fields: &Fields, kind: &str, name: 
     Err(PageError::Conflict(format!("{kind}/{name} is used by {}; hint: {hint}", users.join(", "))))
 }
 
-/// Renders the name of a resource, linked to its page if it has one.
-pub fn name_link(kind: &str, name: &str) -> Markup {
-    html! { @if let Some(to) = resource_link(kind, name) { a href=(to) { (name) } } @else { (name) } }
+/// As [`ResourceKind::name_link`](crate::ResourceKind::name_link), for a kind of any subsystem.
+pub fn name_link(context: &Context, kind: &str, name: &str) -> Markup {
+    html! { @if let Some(kind) = context.pages.kinds.get(kind) { (kind.name_link(name)) } @else { (name) } }
 }
 
 /// Renders a row of `dl.facts` that links to the resource's part of the application.

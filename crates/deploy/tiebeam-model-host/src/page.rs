@@ -7,7 +7,8 @@ use tiebeam_api::model::{ModelList, ModelReplicaState, ModelView};
 use tiebeam_api::operations::{GetModelSpec, ListModels, LoadModel, RemoveModel, UnloadModel};
 use tiebeam_dashboard::elements::{Tone, count, empty, size, state, time, unknown};
 use tiebeam_dashboard::{
-    Actions, Address, Component, Context, Done, Fields, Group, Page, PageError, Pages, View, link, resource,
+    Actions, Address, Component, Context, Done, Fields, Group, Page, PageError, Pages, ResourceKind, View, link,
+    resource,
 };
 use tiebeam_declared::Store;
 
@@ -16,6 +17,9 @@ const NOTICES: &[(&str, &str)] = &[
     ("model-loading", "The model is being loaded."),
     ("model-unloaded", "The model is unloaded after its requests."),
 ];
+
+const MODELS: ResourceKind =
+    ResourceKind::new("models").with_link(|name| Some(link("model", &[("name", name)]))).always_listed();
 
 pub(crate) fn pages(store: &Store) -> Pages {
     Pages::from_iter([
@@ -26,6 +30,7 @@ pub(crate) fn pages(store: &Store) -> Pages {
             .on_submit(Access::OPERATOR, |context, at, fields| change(context, at, fields).boxed()),
     ])
     .with_notices(NOTICES)
+    .with_kinds(&[MODELS])
 }
 
 async fn list(store: Store, context: &Context, address: &Address) -> Result<View, PageError> {
@@ -126,7 +131,7 @@ fn models(models: &[ModelView]) -> Markup {
 fn row(model: &ModelView) -> Markup {
     html! {
         tr data-key=(model.name) {
-            td { (resource::name_link("models", &model.name)) @if model.pinned { div.soft { "pinned" } } }
+            td { (MODELS.name_link(&model.name)) @if model.pinned { div.soft { "pinned" } } }
             td { (model.version) }
             td { (model.task) }
             td { (model.engine) }

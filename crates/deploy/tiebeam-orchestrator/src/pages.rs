@@ -12,7 +12,8 @@ use tiebeam_api::operations::{
 };
 use tiebeam_dashboard::elements::{Tone, empty, state, time, time_of_day};
 use tiebeam_dashboard::{
-    Actions, Address, Component, Context, Done, Fields, Group, Page, PageError, Pages, View, link, resource,
+    Actions, Address, Component, Context, Done, Fields, Group, Page, PageError, Pages, ResourceKind, View, link,
+    resource,
 };
 
 use crate::client::Client;
@@ -29,6 +30,11 @@ const NOTICES: &[(&str, &str)] = &[
     ("deployment-deleted", "The deployment is being deleted."),
 ];
 
+const KIND: ResourceKind = ResourceKind::new("deployments")
+    .with_link(|name| Some(link("deployment", &[("name", name)])))
+    .with_problems_of("service")
+    .always_listed();
+
 pub(crate) fn pages(client: &Client) -> Pages {
     Pages::from_iter([
         Page::with_state("deployments", Access::VIEWER, client, |client, _, at| list(client, at).boxed())
@@ -40,6 +46,7 @@ pub(crate) fn pages(client: &Client) -> Pages {
         .on_submit(Access::ADMINISTRATOR, |context, at, fields| change(context, at, fields).boxed()),
     ])
     .with_notices(NOTICES)
+    .with_kinds(&[KIND])
 }
 
 async fn components(context: &Context) -> Result<Vec<Component>, PageError> {

@@ -8,7 +8,7 @@ use tiebeam_admin::{Access, AccessRole, Problem};
 use tiebeam_api::operations::ListEvents;
 use tiebeam_api::{EventPage, EventView};
 use tiebeam_dashboard::elements::{Tone, data, empty, excerpt, pager, size, state, time};
-use tiebeam_dashboard::{Address, Group, Page, PageError, Pages, View, link};
+use tiebeam_dashboard::{Address, Group, Page, PageError, Pages, ResourceKind, View, link};
 use tiebeam_units::Moment;
 
 use self::sentence::sentence;
@@ -27,10 +27,13 @@ const FILTERS: [(&str, &str, &str); 6] = [
     ("trace", "Trace id", ""),
 ];
 
+/// A route reads all events of a kind, so their box has a label in the plural.
+const EVENTS: ResourceKind = ResourceKind::new("events").with_noun("events");
+
 pub(crate) fn pages(events: &Events) -> Pages {
     let events = events.clone();
     let page = Page::new("timeline", Access::Role(AccessRole::Viewer), move |_, at| view(events.clone(), at).boxed());
-    Pages::from_iter([page.in_navigation(Group::Nodes, "Timeline", Some('i'))])
+    Pages::from_iter([page.in_navigation(Group::Nodes, "Timeline", Some('i'))]).with_kinds(&[EVENTS])
 }
 
 async fn view(events: Events, address: &Address) -> Result<View, PageError> {

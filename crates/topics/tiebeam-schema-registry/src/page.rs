@@ -6,7 +6,9 @@ use serde_json::{Value, json};
 use tiebeam_admin::Access;
 use tiebeam_api::Role;
 use tiebeam_dashboard::elements::{choice, data, empty};
-use tiebeam_dashboard::{Actions, Address, Context, Done, Fields, Group, Page, PageError, Pages, View, link, resource};
+use tiebeam_dashboard::{
+    Actions, Address, Context, Done, Fields, Group, Page, PageError, Pages, ResourceKind, View, link, resource,
+};
 use tiebeam_schemas::Compatibility;
 
 use crate::error::Error;
@@ -19,6 +21,8 @@ const DEFAULT: &str = "default";
 const LEVELS: &[&str] =
     &[DEFAULT, "NONE", "BACKWARD", "BACKWARD_TRANSITIVE", "FORWARD", "FORWARD_TRANSITIVE", "FULL", "FULL_TRANSITIVE"];
 
+const SCHEMAS: ResourceKind = ResourceKind::new("schemas").with_link(|name| Some(link("schema", &[("name", name)])));
+
 pub(crate) fn pages(registry: &Registry) -> Pages {
     Pages::from_iter([
         Page::with_state("schemas", Access::VIEWER, registry, |registry, _, at| list(registry, at).boxed())
@@ -30,6 +34,8 @@ pub(crate) fn pages(registry: &Registry) -> Pages {
             change(registry, context, at, fields).boxed()
         }),
     ])
+    .with_kinds(&[SCHEMAS])
+    .with_hidden_kinds(&["schemas"])
 }
 
 impl From<Error> for PageError {
@@ -65,7 +71,7 @@ fn table(subjects: &[(String, Vec<Version>)]) -> Markup {
         div.scroll { table.narrow {
             thead { tr { th { "Subject" } th.n { "Versions" } th.n { "Newest version" } th.n { "Its id" } } }
             tbody { @for (subject, versions) in subjects { tr data-key=(subject) {
-                td { (resource::name_link("schemas", subject)) }
+                td { (SCHEMAS.name_link(subject)) }
                 td.n { (versions.len()) }
                 @if let Some(newest) = versions.last() { td.n { (newest.version) } td.n { (newest.id) } }
             } } }

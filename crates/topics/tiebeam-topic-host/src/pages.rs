@@ -1,6 +1,7 @@
 //! The dashboard's pages of topics and pipelines.
 
 mod consumer_group;
+mod kinds;
 mod lag;
 mod overview;
 mod partition;
@@ -63,4 +64,5 @@ pub fn pages(topics: &Topics) -> Pages {
         .with_notices(NOTICES)
         .with_recorder(traffic::record)
         .with_overview(overview::render)
+        .merge(kinds::declarations())
 }

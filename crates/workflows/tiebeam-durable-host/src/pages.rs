@@ -22,7 +22,9 @@ pub(crate) fn pages(actors: &DurableActors) -> Pages {
     let kind = Page::new("durable-kind", VIEWER, move |_, at| kind(for_kind.clone(), at).boxed())
         .on_submit(Access::Role(AccessRole::Operator), move |_, at, _| resolve(for_form.clone(), at).boxed());
     let actor = Page::new("durable-actor", VIEWER, move |_, at| actor(for_actor.clone(), at).boxed());
-    Pages::from_iter([kinds.in_navigation(Group::Workflows, "Durable actors", None), kind, actor]).with_notices(NOTICES)
+    Pages::from_iter([kinds.in_navigation(Group::Workflows, "Durable actors", None), kind, actor])
+        .with_notices(NOTICES)
+        .with_problem_link("durable_kind", |name| Some(link("durable-kind", &[("kind", name)])))
 }
 
 async fn kinds(actors: DurableActors) -> Result<View, PageError> {

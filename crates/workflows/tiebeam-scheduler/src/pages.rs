@@ -6,7 +6,7 @@ use tiebeam_admin::{Access, AccessRole, Problem};
 use tiebeam_api::schedule::{RunOutcome, ScheduleRun, ScheduleSpec, ScheduleState, ScheduleView};
 use tiebeam_dashboard::elements::{Tone, data, empty, grouped, pager, state, time, unknown};
 use tiebeam_dashboard::{
-    Address, Component, Context, Done, Fields, Group, Page, PageError, Pages, View, link, resource,
+    Address, Component, Context, Done, Fields, Group, Page, PageError, Pages, ResourceKind, View, link, resource,
 };
 
 use crate::error::ScheduleError;
@@ -27,6 +27,9 @@ const NOTICES: &[(&str, &str)] = &[
 const EXAMPLE: &str =
     "{\n  \"name\": \"nightly\",\n  \"workflow\": \"\",\n  \"cron\": \"0 2 * * *\",\n  \"time_zone\": \"UTC\"\n}";
 
+const SCHEDULES: ResourceKind =
+    ResourceKind::new("schedules").with_link(|name| Some(link("schedule", &[("name", name)])));
+
 pub(crate) fn pages(schedules: &Schedules) -> Pages {
     let for_list = schedules.clone();
     let for_detail = schedules.clone();
@@ -38,7 +41,9 @@ pub(crate) fn pages(schedules: &Schedules) -> Pages {
         .on_submit(Access::Role(AccessRole::Operator), move |_, at, fields| {
             change(for_form.by(fields.by()), at, fields).boxed()
         });
-    Pages::from_iter([list.in_navigation(Group::Workflows, "Schedules", None), detail]).with_notices(NOTICES)
+    Pages::from_iter([list.in_navigation(Group::Workflows, "Schedules", None), detail])
+        .with_notices(NOTICES)
+        .with_kinds(&[SCHEDULES])
 }
 
 async fn list(schedules: Schedules, address: &Address) -> Result<View, PageError> {

@@ -20,7 +20,7 @@ mod workflows;
 use futures::FutureExt as _;
 use tiebeam_actor::System;
 use tiebeam_admin::Access;
-use tiebeam_dashboard::{Group, Page, Pages};
+use tiebeam_dashboard::{Group, Page, Pages, link};
 use tiebeam_workflow::Workflows;
 
 use self::demo::DemoState;
@@ -88,4 +88,6 @@ pub(crate) fn pages(client: &Workflows, analytics: &Analytics, system: &System) 
     .with_overview(overview::render)
     .with_chaos_part("workflows", chaos::outcomes)
     .with_script(include_str!("pages/replay.js"))
+    .with_kinds(&[definitions::DEFINITIONS, definitions::WORKFLOW_CODE])
+    .with_problem_link("definition", |name| Some(link("workflows", &[("definition", name)])))
 }

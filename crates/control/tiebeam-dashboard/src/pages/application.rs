@@ -14,6 +14,7 @@ use self::graph::Graph;
 use crate::address::Address;
 use crate::context::Context;
 use crate::elements::{Tone, empty, finding, grouped};
+use crate::kinds::Kinds;
 use crate::page_error::PageError;
 use crate::view::View;
 use crate::{problems, resource};
@@ -26,12 +27,13 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(8);
 
 pub(super) async fn view(context: &Context, address: &Address) -> View {
     let ((graph, gaps), list) = join(read(context), context.source().problems()).await;
+    let kinds = &context.pages.kinds;
     let search = address.get("search").unwrap_or_default();
     let focus = address.get("kind").zip(address.get("name"));
     let graph = graph
         .around(|id| focus.map_or_else(|| id.name.contains(search), |(kind, name)| id.kind == kind && id.name == name));
     let mut found = list.problems.clone();
-    found.retain(|problem| graph.has(problem));
+    found.retain(|problem| graph.has(problem, kinds));
     let filter = html! {
         (resource::search_form(search))
         @if let Some((_, name)) = focus { p { "This is the flow through " b { (name) } ". " a href="application" { "Show all" } } }
@@ -39,8 +41,11 @@ pub(super) async fn view(context: &Context, address: &Address) -> View {
     View::new("application", "Application")
         .part("filter", filter)
         .part("gaps", html! { @for gap in &gaps { (gap) } })
-        .part("flows", flows(&graph, &found))
-        .part("problems", html! { @if !found.is_empty() { h2 { "Problems" } (problems::list(&found, context.role)) } })
+        .part("flows", flows(&graph, &found, kinds))
+        .part(
+            "problems",
+            html! { @if !found.is_empty() { h2 { "Problems" } (problems::list(&found, context.role, kinds)) } },
+        )
 }
 
 /// Returns all resources with their references, and a warning for each part that is missing.
@@ -60,7 +65,7 @@ async fn read(context: &Context) -> (Graph, Vec<Markup>) {
         gaps.extend(gap);
     }
     let references = references.into_iter().map(|reference| (reference.from, reference.relation, reference.to));
-    (Graph::new(components, references.collect()), gaps)
+    (Graph::new(components, references.collect(), &context.pages.kinds), gaps)
 }
 
 async fn or_warning<T>(noun: &str, list: BoxFuture<'_, Result<Vec<T>, PageError>>) -> (Vec<T>, Option<Markup>) {
@@ -73,20 +78,21 @@ async fn or_warning<T>(noun: &str, list: BoxFuture<'_, Result<Vec<T>, PageError>
 }
 
 /// Draws each set of connected resources. Those with problems come first, so that the limit doesn't hide them.
-fn flows(graph: &Graph, found: &[ClusterProblem]) -> Markup {
+fn flows(graph: &Graph, found: &[ClusterProblem], kinds: &Kinds) -> Markup {
     if graph.components.is_empty() {
         return empty("No resources", html! { code { "tiebeam apply PATH" } " creates those of an application." });
     }
 
     let mut parts = graph.connected_parts();
-    parts.sort_by_cached_key(|part| (!found.iter().any(|problem| part.has(problem)), part.components.len() == 1));
+    parts
+        .sort_by_cached_key(|part| (!found.iter().any(|problem| part.has(problem, kinds)), part.components.len() == 1));
 
     let mut room = BOXES_MAX;
     let mut connected = Vec::new();
     let mut single = Vec::new();
     for part in &parts {
         let drawings = if part.components.len() == 1 { &mut single } else { &mut connected };
-        drawings.push(drawing::draw(&part.truncated(room), found));
+        drawings.push(drawing::draw(&part.truncated(room), found, kinds));
         room = room.saturating_sub(part.components.len());
         if room == 0 {
             break;
@@ -107,13 +113,14 @@ mod tests {
 
     use super::*;
     use crate::component::Component;
+    use crate::kinds::examples::kinds;
 
     #[test]
     fn resource_with_a_problem_is_drawn_among_ten_thousand() {
         let mut components: Vec<_> = (0..9_999).map(|number| Component::new("topics", &format!("t{number}"))).collect();
         components.push(Component::new("routes", "<b>").rate(Some(&12.0), "sent").count(Some(4_000), "waiting"));
         let failing = ProblemType::critical("route_failing", "route", Area::Topics).of("<b>", "<b> fails", "");
-        let html = flows(&Graph::new(components, Vec::new()), &[failing]).into_string();
+        let html = flows(&Graph::new(components, Vec::new(), &kinds()), &[failing], &kinds()).into_string();
         for text in ["route?name=%3Cb%3E", "12 sent/s", "4,000 waiting", "route failing", "9,700 more"] {
             assert!(html.contains(text), "{text}");
         }

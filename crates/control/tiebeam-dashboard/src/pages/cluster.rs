@@ -14,6 +14,7 @@ use crate::chart::{self, Line};
 use crate::context::Context;
 use crate::elements::{Nodes, Tone, count, grouped, share_tile, size, state, time, unknown};
 use crate::history::{History, OFFLINE_GROUPS, UNHEALTHY_GROUPS};
+use crate::kinds::Kinds;
 use crate::overview::Overview;
 use crate::problems;
 use crate::report::Report;
@@ -23,19 +24,20 @@ pub(super) async fn view(context: &Context) -> View {
     let (report, list) = join(context.report(), context.source().problems()).await;
     let history = context.history();
     let overviews: Vec<_> = context.pages.overviews.iter().map(|overview| overview(&report, history)).collect();
-    render(&report, &list.problems, context.role, history, &overviews)
+    render(&report, &list.problems, context.role, &context.pages.kinds, history, &overviews)
 }
 
 fn render(
     report: &Report,
     problems: &[ClusterProblem],
     role: Option<AccessRole>,
+    kinds: &Kinds,
     history: &History,
     overviews: &[Overview],
 ) -> View {
     let view = &report.view;
     let page = View::new("", format!("Cluster {}", view.cluster));
-    page.part("problems", problems::list(problems, role))
+    page.part("problems", problems::list(problems, role, kinds))
         .part("work", totals(view, overviews))
         .part("charts", charts(history, overviews))
         .part("nodes", nodes(report, problems))
@@ -183,7 +185,7 @@ mod tests {
         status.disk_bytes = 100 << 30;
         status.disk_free_bytes = 9 << 30;
         let hung = ProblemType::critical("disk_hung", "node", Area::Machine).of("core-1", "a disk hangs", "");
-        let page = render(&report, &[hung], None, &History::default(), &[]);
+        let page = render(&report, &[hung], None, &Kinds::default(), &History::default(), &[]);
         assert_eq!(page.parts[0].id, "problems");
         let problems = part(&page, "problems");
         assert!(problems.contains("a disk hangs"), "{problems}");

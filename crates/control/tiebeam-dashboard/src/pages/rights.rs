@@ -25,6 +25,7 @@ pub(super) fn pages() -> Pages {
         Page::new("quotas", Access::VIEWER, |context, at| quotas::list(context, at).boxed())
             .on_submit(Access::ADMINISTRATOR, |context, at, fields| quotas::change(context, at, fields).boxed()),
     ])
+    .with_kinds(&[users::USERS])
 }
 
 /// Begins one of the three lists, which share an entry in the navigation.

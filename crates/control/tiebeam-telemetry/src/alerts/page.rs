@@ -8,7 +8,9 @@ use tiebeam_admin::Access;
 use tiebeam_api::operations::{DeleteAlertRule, DisableAlertRule, EnableAlertRule};
 use tiebeam_api::{AlertList, AlertRuleOrigin, AlertRuleView};
 use tiebeam_dashboard::elements::{Tone, duration, empty, state, time};
-use tiebeam_dashboard::{Actions, Address, Context, Done, Group, Page, PageError, Pages, View, link, resource};
+use tiebeam_dashboard::{
+    Actions, Address, Context, Done, Group, Page, PageError, Pages, ResourceKind, View, link, resource,
+};
 
 use super::client::Alerts;
 
@@ -17,6 +19,9 @@ const ROWS_MAX: usize = 500;
 
 /// How long the page waits for the key store. It must also show the alerts of a node that is cut off.
 const STORE_TIMEOUT: Duration = Duration::from_secs(1);
+
+const ALERT_RULES: ResourceKind =
+    ResourceKind::new("alert-rules").with_link(|name| Some(link("alert-rule", &[("name", name)])));
 
 pub(super) fn pages(alerts: &Alerts) -> Pages {
     Pages::from_iter([
@@ -30,6 +35,8 @@ pub(super) fn pages(alerts: &Alerts) -> Pages {
         })
         .on_submit(Access::OPERATOR, |context, at, _| change(context, at).boxed()),
     ])
+    .with_kinds(&[ALERT_RULES])
+    .with_problem_link("alert", |_| Some(link("alerts", &[])))
 }
 
 async fn view(alerts: Alerts) -> Result<View, PageError> {
@@ -81,7 +88,7 @@ fn rule_table(rules: &[AlertRuleView]) -> Markup {
         div.scroll { table {
             thead { tr { th { "Name" } th { "State" } th { "Origin" } th { "For" } th { "Condition" } } }
             tbody { @for rule in rules { tr data-key=(rule.name) {
-                td { (resource::name_link("alert-rules", &rule.name)) }
+                td { (ALERT_RULES.name_link(&rule.name)) }
                 td { (condition(rule)) }
                 td.w { (rule.origin) }
                 td.w { @if rule.for_ms > 0 { (duration(rule.for_ms.try_into().unwrap_or(i64::MAX))) } }

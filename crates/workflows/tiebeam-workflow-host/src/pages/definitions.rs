@@ -8,7 +8,7 @@ use maud::{Markup, html};
 use tiebeam_admin::Access;
 use tiebeam_api::operations::QueryMetric;
 use tiebeam_dashboard::elements::{count, empty, time, unknown};
-use tiebeam_dashboard::{Address, Component, Context, Group, Page, PageError, View, link, resource};
+use tiebeam_dashboard::{Address, Component, Context, Group, Page, PageError, ResourceKind, View, link, resource};
 use tiebeam_workflow::{DefinitionSummary, Status, Workflows};
 
 /// The statuses whose instances the list counts.
@@ -24,6 +24,15 @@ const COUNTS_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The kept instances of each workflow, in the order of [`COLUMNS`].
 type Counts = BTreeMap<String, [u64; COLUMNS.len()]>;
+
+pub(super) const DEFINITIONS: ResourceKind = ResourceKind::new("definitions")
+    .with_link(|name| Some(link("definition", &[("name", name)])))
+    .with_noun("workflow")
+    .always_listed();
+
+/// Workflows in Rust. They have no page of their own.
+pub(super) const WORKFLOW_CODE: ResourceKind =
+    ResourceKind::new("workflow-code").with_noun("workflow").with_problems_of("definition");
 
 pub(super) fn page(workflows: &Workflows) -> Page {
     let for_application = workflows.clone();
@@ -85,7 +94,7 @@ fn table(definitions: &[DefinitionSummary], counts: Option<&Counts>) -> Markup {
         div.scroll { table {
             thead { tr { th { "Name" } th.n { "Version" } th { "Deployed" } @for (_, title) in COLUMNS { th.n { (title) } } } }
             tbody { @for definition in definitions { tr data-key=(definition.name) {
-                td { (resource::name_link("definitions", &definition.name)) }
+                td { (DEFINITIONS.name_link(&definition.name)) }
                 td.n { (definition.version) }
                 td { (time(definition.deployed_ms)) }
                 @for (column, (status, _)) in COLUMNS.into_iter().enumerate() {

@@ -1,13 +1,13 @@
-//! Draws resources from left to right, since a topic may have more readers than fit side by side.
+//! Draws resources from left to right, since a resource may have more readers than fit side by side.
 
 use maud::{Markup, html};
 use tiebeam_api::problems::ClusterProblem;
 
-use super::graph::{Graph, reader};
-use crate::address::resource_link;
+use super::graph::Graph;
 use crate::component::Component;
 use crate::elements::Tone;
 use crate::graph_layout::{Size, compute_layout, round};
+use crate::kinds::Kinds;
 use crate::problems;
 
 /// Five boxes in a row fit a window of 1,280 pixels.
@@ -23,7 +23,7 @@ const NUMBERS_MAX: usize = 29;
 /// The width in pixels up to which a drawing shrinks to fit the window. A wider one scrolls.
 const SHRUNK_WIDTH_MAX: f64 = 1_500.0;
 
-pub(super) fn draw(graph: &Graph, found: &[ClusterProblem]) -> Markup {
+pub(super) fn draw(graph: &Graph, found: &[ClusterProblem], kinds: &Kinds) -> Markup {
     // The layout leads down, so both its input and its output have their axes swapped.
     let sizes = vec![Size::new(HEIGHT, WIDTH); graph.components.len()];
     let arrows: Vec<_> = graph.arrows.iter().map(|(source, target)| (*source, *target, false)).collect();
@@ -41,43 +41,36 @@ pub(super) fn draw(graph: &Graph, found: &[ClusterProblem]) -> Markup {
                 }
             }
             @for (component, (y, x)) in graph.components.iter().zip(&layout.positions) {
-                g data-key=(component.id) transform={ "translate(" (round(*x)) " " (round(*y)) ")" } { (draw_box(component, found)) }
+                g data-key=(component.id) transform={ "translate(" (round(*x)) " " (round(*y)) ")" } { (draw_box(component, found, kinds)) }
             }
         }
     }
 }
 
-fn draw_box(component: &Component, found: &[ClusterProblem]) -> Markup {
+fn draw_box(component: &Component, found: &[ClusterProblem], kinds: &Kinds) -> Markup {
     let Component { id, state, numbers, is_missing, .. } = component;
-    let own: Vec<_> = found.iter().filter(|problem| problems::concerns(problem, &id.kind, &id.name)).collect();
+    let own: Vec<_> = found.iter().filter(|problem| kinds.concerns(problem, &id.kind, &id.name)).collect();
     let state = own.first().map(|worst| problems::label(worst)).or_else(|| state.clone());
     let state = state.or_else(|| is_missing.then(|| (Tone::Warning, "not found".to_owned())));
     let (tone, words) = state.unwrap_or((Tone::Neutral, String::new()));
 
-    let name = reader(id).map_or(id.name.as_str(), |(_, name)| name);
+    let name = kinds.reader(id).map_or(id.name.as_str(), |(_, name)| name);
     // An address differs from others by its host.
     let name = name.split_once("://").map_or(name, |(_, host)| host);
     let numbers = numbers.join(" · ");
+    let noun = kinds.noun(&id.kind);
+    let is_rounded = kinds.get(&id.kind).is_some_and(|kind| kind.is_rounded);
 
     html! {
-        a.component.(tone.class()) href=[resource_link(&id.kind, &id.name).filter(|_| !*is_missing)] {
-            title { (noun(&id.kind)) " " (id.name) @for problem in &own { "\n" (problem.what) } }
-            rect width=(WIDTH) height=(HEIGHT) rx=(if id.kind == "topics" { "16" } else { "4" }) {}
-            text.kind x="10" y="16" { (noun(&id.kind)) }
+        a.component.(tone.class()) href=[kinds.link(&id.kind, &id.name).filter(|_| !*is_missing)] {
+            title { (noun) " " (id.name) @for problem in &own { "\n" (problem.what) } }
+            rect width=(WIDTH) height=(HEIGHT) rx=(if is_rounded { "16" } else { "4" }) {}
+            text.kind x="10" y="16" { (noun) }
             text.name x="10" y="33" { (shortened(name)) }
             @let squeezed = (numbers.chars().count() > NUMBERS_MAX).then_some(WIDTH - 20.0);
             text.numbers x="10" y="50" textLength=[squeezed] lengthAdjust="spacingAndGlyphs" { (numbers) }
             text.condition x="10" y="66" { (words) @if own.len() > 1 { " +" (own.len() - 1) } }
         }
-    }
-}
-
-fn noun(kind: &str) -> &str {
-    match kind {
-        "definitions" | "workflow-code" => "workflow",
-        "groups" => "consumer group",
-        "events" => kind,
-        _ => kind.strip_suffix('s').unwrap_or(kind),
     }
 }
 

@@ -6,11 +6,7 @@ use tiebeam_api::declared::{Relation, ResourceId};
 use tiebeam_api::problems::ClusterProblem;
 
 use crate::component::Component;
-use crate::problems;
-
-/// The kinds through which no data flows.
-const HIDDEN_KINDS: [&str; 8] =
-    ["acls", "connections", "quotas", "schemas", "secrets", "settings", "substitutions", "users"];
+use crate::kinds::Kinds;
 
 #[derive(Debug, Default)]
 pub(super) struct Graph {
@@ -21,12 +17,16 @@ pub(super) struct Graph {
 
 impl Graph {
     /// Connects components. An end of a reference that is none of them, such as a webhook, is added.
-    pub(super) fn new(mut components: Vec<Component>, mut references: Vec<(ResourceId, Relation, ResourceId)>) -> Self {
+    pub(super) fn new(
+        mut components: Vec<Component>,
+        mut references: Vec<(ResourceId, Relation, ResourceId)>,
+        kinds: &Kinds,
+    ) -> Self {
         let own_groups: BTreeSet<String> = components.iter().filter_map(|component| component.group.clone()).collect();
-        components.retain(|component| reader(&component.id).is_none_or(|(_, group)| !own_groups.contains(group)));
+        components.retain(|component| kinds.reader(&component.id).is_none_or(|(_, group)| !own_groups.contains(group)));
         for Component { id, .. } in &components {
-            if let Some((topic, _)) = reader(id) {
-                references.push((id.clone(), Relation::Reads, ResourceId::new("topics", topic)));
+            if let Some((source, _)) = kinds.reader(id) {
+                references.push((id.clone(), Relation::Reads, source));
             }
         }
 
@@ -34,14 +34,15 @@ impl Graph {
             components.iter().map(|component| component.id.clone()).zip(0..).collect();
         let mut index = |id: ResourceId| {
             *indexes.entry(id).or_insert_with_key(|id| {
-                components.push(Component { is_missing: is_always_listed(id), ..Component::new(&id.kind, &id.name) });
+                let is_missing = kinds.is_always_listed(id);
+                components.push(Component { is_missing, ..Component::new(&id.kind, &id.name) });
                 components.len() - 1
             })
         };
 
         let mut arrows = BTreeSet::new();
         for (from, relation, to) in references {
-            if HIDDEN_KINDS.contains(&from.kind.as_str()) || HIDDEN_KINDS.contains(&to.kind.as_str()) {
+            if kinds.is_hidden(&from.kind) || kinds.is_hidden(&to.kind) {
                 continue;
             }
             let (source, target) = if matches!(relation, Relation::Reads) { (to, from) } else { (from, to) };
@@ -51,8 +52,8 @@ impl Graph {
     }
 
     /// Returns whether a problem is about one of the components.
-    pub(super) fn has(&self, problem: &ClusterProblem) -> bool {
-        self.components.iter().any(|Component { id, .. }| problems::concerns(problem, &id.kind, &id.name))
+    pub(super) fn has(&self, problem: &ClusterProblem, kinds: &Kinds) -> bool {
+        self.components.iter().any(|Component { id, .. }| kinds.concerns(problem, &id.kind, &id.name))
     }
 
     /// Returns the selected components, with all that feed them and all that they feed.
@@ -102,18 +103,6 @@ impl Graph {
     }
 }
 
-/// Returns whether the components include this resource if it exists. A name with braces is a template.
-fn is_always_listed(id: &ResourceId) -> bool {
-    matches!(id.kind.as_str(), "definitions" | "deployments" | "models" | "topics")
-        && !id.name.contains(['{', '*', ':'])
-        && !id.name.ends_with(".dead-letter")
-}
-
-/// Returns the topic and the own name of a consumer group or a queue.
-pub(super) fn reader(id: &ResourceId) -> Option<(&str, &str)> {
-    id.name.split_once('/').filter(|_| matches!(id.kind.as_str(), "groups" | "queues"))
-}
-
 fn targets(arrows: &BTreeSet<(usize, usize)>, source: usize) -> impl Iterator<Item = usize> {
     arrows.range((source, 0)..=(source, usize::MAX)).map(|(_, target)| *target)
 }
@@ -133,6 +122,7 @@ fn reachable(arrows: &BTreeSet<(usize, usize)>, starts: &[usize]) -> Vec<usize> 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::kinds::examples::kinds;
 
     fn shop() -> Graph {
         let components = vec![
@@ -150,7 +140,7 @@ mod tests {
             of_route(Relation::Feeds, "external", "hook"),
             of_route(Relation::Uses, "secrets", "token"),
         ];
-        Graph::new(components, references)
+        Graph::new(components, references, &kinds())
     }
 
     fn arrows(graph: &Graph) -> Vec<String> {
@@ -168,7 +158,8 @@ mod tests {
     #[test]
     fn target_that_no_list_has_is_missing_unless_it_is_external() {
         let feeds = |kind: &str| (ResourceId::new("routes", "a"), Relation::Feeds, ResourceId::new(kind, "b"));
-        let graph = Graph::new(vec![Component::new("routes", "a")], vec![feeds("deployments"), feeds("external")]);
+        let graph =
+            Graph::new(vec![Component::new("routes", "a")], vec![feeds("deployments"), feeds("external")], &kinds());
         let missing: Vec<_> = graph.components.iter().map(|component| component.is_missing).collect();
         assert_eq!(missing, [false, true, false]);
     }

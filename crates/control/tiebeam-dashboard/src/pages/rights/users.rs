@@ -12,7 +12,11 @@ use crate::elements::{choice, count, empty};
 use crate::form::{Done, Fields};
 use crate::page_error::PageError;
 use crate::resource;
+use crate::resource_kind::ResourceKind;
 use crate::view::View;
+
+pub(super) const USERS: ResourceKind =
+    ResourceKind::new("users").with_link(|name| Some(link("user", &[("name", name)])));
 
 pub(super) async fn list(context: &Context, address: &Address) -> Result<View, PageError> {
     let users = context.ask(ListUsers::new()).await?;
@@ -31,7 +35,7 @@ fn table(users: &[UserView]) -> Markup {
         div.scroll { table {
             thead { tr { th { "Name" } th { "Role" } th { "Password" } th.n { "Tokens" } } }
             tbody { @for user in users { tr data-key=(user.name) {
-                td { (resource::name_link("users", &user.name)) }
+                td { (USERS.name_link(&user.name)) }
                 td { (user.role) }
                 td { (mechanisms(user)) }
                 td.n { (count(user.tokens as u64)) }
