@@ -12,6 +12,7 @@
 //! have bound to this address (DNS rebinding). A link opens a page in a window of its own, which the other site can't
 //! read, and no page changes anything when it is opened.
 
+pub(crate) mod adapter;
 mod audit;
 mod caller;
 mod calls;
@@ -19,7 +20,6 @@ pub(crate) mod limited;
 mod origin;
 mod revocable;
 mod rules;
-pub(crate) mod schema_registry;
 mod sdk;
 mod signature;
 
@@ -38,6 +38,7 @@ use tiebeam_api::Role;
 use tiebeam_api::operation::Audit;
 use tiebeam_rights::{Baseline, Permissions, Policy, Principal, Rights, TOKEN_PREFIX};
 
+use self::adapter::ReadOnly;
 pub(crate) use self::audit::AuditLog;
 pub use self::caller::Caller;
 pub use self::calls::{CallRefused, CallRights, RightsChange, ServiceAccess, is_from_other_site};
@@ -49,7 +50,6 @@ use self::revocable::RevocableBody;
 pub use self::rules::{
     AccessControl, AccessRole, AccessRuleError, AccessRules, Account, Network, signing_token_entry, token_entry,
 };
-use self::sdk::ReadOnly;
 pub use self::sdk::TARGET_PREFIX;
 pub(crate) use self::sdk::adapt as adapt_to_sdks;
 use self::signature::Signature;

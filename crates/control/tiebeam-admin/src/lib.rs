@@ -53,9 +53,9 @@ mod tls;
 #[doc(hidden)]
 pub use access::TARGET_PREFIX;
 #[doc(hidden)]
-pub use access::limited::LimitedCaller;
+pub use access::adapter::{Adapter, ReadOnly};
 #[doc(hidden)]
-pub use access::schema_registry::SCHEMA_REGISTRY_PATH;
+pub use access::limited::LimitedCaller;
 pub use access::{
     AccessControl, AccessRole, AccessRuleError, AccessRules, Account, COOKIE, CallRefused, CallRights, Caller, Network,
     RightsChange, ServiceAccess, is_from_other_site, signing_token_entry, token_entry,

@@ -16,6 +16,7 @@ use tiebeam_api::{Declaration, Operation, Role};
 use tiebeam_kv_client::COMMAND_BYTES_MAX;
 use tiebeam_rights::{Callee, Direction};
 
+use crate::access::adapter::Adapter;
 use crate::access::{self, ByAcls, CallRights, Caller, RouteAccess};
 use crate::acl_check::{self, Need};
 use crate::call::{Call, Handler};
@@ -65,6 +66,7 @@ pub struct Operations {
     handled: Vec<Handled>,
     /// Routes of protocols that others have defined, with what they need of their callers.
     foreign: Vec<(RouteAccess, Router<ServerState>)>,
+    adapters: Vec<Adapter>,
     chaos_outcomes: Option<CountOutcomes>,
     openapi_extensions: Vec<ExtendOpenapi>,
 }
@@ -122,6 +124,7 @@ impl Operations {
     #[must_use]
     pub fn merge(mut self, other: Self) -> Self {
         self.foreign.extend(other.foreign);
+        self.adapters.extend(other.adapters);
         self.openapi_extensions.extend(other.openapi_extensions);
         self.chaos_outcomes = other.chaos_outcomes.or(self.chaos_outcomes);
         other.handled.into_iter().fold(self, Self::insert)
@@ -165,6 +168,14 @@ impl Operations {
             callee,
             routes.route_layer(middleware::from_fn_with_state(callee, check_call)),
         )
+    }
+
+    /// Adds an adapter for the clients of foreign routes. It runs around the access check.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn with_adapter(mut self, adapter: Adapter) -> Self {
+        self.adapters.push(adapter);
+        self
     }
 
     /// Lets `extend` add the paths of users' code to the OpenAPI description, each time that it is read.
@@ -247,6 +258,7 @@ impl Operations {
             extensions,
             handlers.collect(),
             self.chaos_outcomes.clone(),
+            self.adapters.clone(),
         )
     }
 

@@ -128,7 +128,7 @@ async fn around_all(State(ServerState(server)): State<ServerState>, mut request:
     let drain = server.connections.drain();
     let next = |request| drain.limit(&server.availability, request, next);
     let next = |request| access::adapt_to_sdks(&server.gate, request, next);
-    let next = |request| access::schema_registry::adapt(request, next);
+    let next = |request| access::adapter::adapt(&server.adapters, request, next);
     let next = |request| problem::describe(request, next);
     response_counts::count(server.connections.responses(), request, next).await
 }

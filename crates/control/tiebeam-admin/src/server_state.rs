@@ -10,6 +10,7 @@ use futures::future::BoxFuture;
 use tiebeam_api::{AuditEntry, Declaration};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
+use crate::access::adapter::Adapter;
 use crate::access::{AccessRole, AuditLog, Gate, HostNames};
 use crate::availability::Availability;
 use crate::call::Handler;
@@ -34,6 +35,7 @@ pub(crate) struct Inner {
     pub(crate) availability: Availability,
     pub(crate) chaos_outcomes: Option<CountOutcomes>,
     pub(crate) gate: Arc<Gate>,
+    pub(crate) adapters: Vec<Adapter>,
     pub(crate) connections: Connections,
     /// Each stream of events takes a permit.
     watchers: Arc<Semaphore>,
@@ -57,6 +59,7 @@ impl ServerState {
         openapi_extensions: Arc<[ExtendOpenapi]>,
         handlers: BTreeMap<&'static str, Arc<Handler>>,
         chaos_outcomes: Option<CountOutcomes>,
+        adapters: Vec<Adapter>,
     ) -> Self {
         let mut gate = Gate::new(HostNames::new(source.host_names()), source.access());
         gate.rights = source.rights();
@@ -66,6 +69,7 @@ impl ServerState {
             source,
             chaos_outcomes,
             gate: Arc::new(gate),
+            adapters,
             connections,
             watchers: Arc::new(Semaphore::new(WATCHERS_MAX)),
             operations,

@@ -1,5 +1,6 @@
 //! The part of the REST API of Confluent's Schema Registry that serializers and consoles need.
 
+mod adapter;
 mod request;
 mod settings;
 
@@ -10,10 +11,11 @@ use axum::routing::{delete, get, post, put};
 use axum::{Json, Router};
 use bytes::Bytes;
 use serde_json::{Value, json};
-use tiebeam_admin::{Operations, SCHEMA_REGISTRY_PATH};
+use tiebeam_admin::Operations;
 use tiebeam_api::operation::Role;
 use tiebeam_schemas::Format;
 
+use self::adapter::{ADAPTER, SCHEMA_REGISTRY_PATH};
 use self::request::{Answer, Parameters, read};
 use crate::error::Error;
 use crate::registry::Registry;
@@ -61,6 +63,7 @@ pub(crate) fn operations(registry: &Registry) -> Operations {
         .with_foreign_acls(Role::Viewer, reads.with_state(registry.clone()))
         .with_foreign_acls(Role::Operator, nested(registrations).with_state(registry.clone()))
         .with_foreign(Role::Administrator, nested(changes).with_state(registry.clone()))
+        .with_adapter(ADAPTER)
 }
 
 async fn describe(registry: &Registry, id: u32, parameters: &Parameters) -> Result<Value, Error> {

@@ -8,6 +8,7 @@ use axum::http::{HeaderValue, Method, StatusCode, header};
 use axum::response::Response;
 use serde_json::Value;
 
+use super::adapter::ReadOnly;
 use super::audit::{AuditLog, AuditedAction};
 use super::origin::header_text;
 use super::signature::Signature;
@@ -20,10 +21,6 @@ pub const TARGET_PREFIX: &str = "AWSStepFunctions.";
 
 /// The largest body whose signature is checked, in bytes: the largest definition with every character escaped.
 const SIGNED_BYTES_MAX: usize = 8 * 1024 * 1024;
-
-/// Marks a request that only reads, although its method is POST.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct ReadOnly;
 
 /// Returns the action of a request to the Step Functions API.
 fn action(request: &Request) -> Option<&str> {
