@@ -50,15 +50,10 @@ async fn can_stop(call: Call, CanStopNode { node, .. }: CanStopNode) -> Result<S
     Ok(call.source().can_stop(NodeId(id)).await)
 }
 
-/// Writes the metrics of the whole cluster. They have no values without `health`.
+/// Writes the metrics of the whole cluster's Raft groups. They have no values without `health`.
 pub(crate) fn measure(health: Option<&ClusterHealth>, scrape: &mut Scrape) {
     let rows = health.into_iter().flat_map(|health| {
         CONDITIONS.map(|(kind, label)| ([label], health.groups.iter().filter(|group| group.is(kind)).count()))
     });
     scrape.gauges("tiebeam_health_groups", "Raft groups of the whole cluster in a condition.", ["condition"], rows);
-    let rows = health.into_iter().flat_map(|health| &health.topics).flat_map(|topic| {
-        topic.unread.iter().map(move |unread| ([topic.topic.as_str(), unread.group.as_str()], unread.records))
-    });
-    let help = "Records in the partitions in which the consumer has never committed.";
-    scrape.gauges("tiebeam_health_unread_records", help, ["topic", "consumer"], rows);
 }

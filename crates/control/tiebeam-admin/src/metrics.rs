@@ -29,6 +29,7 @@ pub(crate) fn scrape(source: &dyn Source, connections: &Connections, health: Opt
     connections.measure(&mut scrape);
     groups(&mut scrape, &status);
     crate::health::measure(health, &mut scrape);
+    source.measure_cluster(health, &mut scrape);
     PROGRAM.measure(&mut scrape);
     scrape
 }

@@ -63,6 +63,8 @@ pub trait Source: Send + Sync + 'static {
     fn record_abandoned(&self, _entry: &AuditEntry) {}
     /// Writes the metrics that aren't part of the node's status.
     fn measure(&self, scrape: &mut Scrape);
+    /// Writes the metrics that subsystems derive from [`health_for_metrics`](Self::health_for_metrics). Default: none.
+    fn measure_cluster(&self, _health: Option<&ClusterHealth>, _scrape: &mut Scrape) {}
     /// Returns the JSON report of an application on this node; none if it doesn't run here.
     fn app(&self, name: &str) -> Option<String>;
     /// Returns all of the cluster's keys, secrets too. Requests reach them through [`GuardedKeys`](crate::GuardedKeys).

@@ -3,7 +3,7 @@ use std::sync::Arc;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use tiebeam_admin::Operations;
-use tiebeam_api::{ExpectedGroup, NodeStatus};
+use tiebeam_api::{ClusterHealth, ExpectedGroup, NodeStatus};
 #[cfg(feature = "dashboard")]
 use tiebeam_dashboard::Pages;
 use tiebeam_declared::{Kind, Providers};
@@ -60,6 +60,10 @@ pub trait Subsystem: Send + Sync + 'static {
     fn measure(&self, scrape: &mut Scrape) {
         let _ = scrape;
     }
+
+    /// Writes the subsystem's metrics of the whole cluster. A node that leaves their values to others has no `health`.
+    /// Default: none.
+    fn measure_cluster(&self, _health: Option<&ClusterHealth>, _scrape: &mut Scrape) {}
 
     /// Fills in the subsystem's part of the status that other nodes ask for. Default: none.
     fn describe(&self, status: &mut NodeStatus) {

@@ -3,7 +3,7 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use tiebeam_actor::Strategy;
 use tiebeam_admin::Operations;
-use tiebeam_api::{ExpectedGroup, NodeStatus};
+use tiebeam_api::{ClusterHealth, ExpectedGroup, NodeStatus};
 #[cfg(feature = "dashboard")]
 use tiebeam_dashboard::Pages;
 use tiebeam_declared::Providers;
@@ -227,6 +227,15 @@ impl Subsystem for TopicHost {
         let damaged = held.iter().filter(|group| group.read(segments::is_damaged)).count();
         let help = "Replicas on this node with a damaged or missing segment that wasn't copied again yet.";
         scrape.gauge("tiebeam_topics_damaged_replicas", help, damaged);
+    }
+
+    fn measure_cluster(&self, health: Option<&ClusterHealth>, scrape: &mut Scrape) {
+        let topics = health.into_iter().flat_map(|health| &health.topics);
+        let rows = topics.flat_map(|topic| {
+            topic.unread.iter().map(move |unread| ([topic.topic.as_str(), unread.group.as_str()], unread.records))
+        });
+        let help = "Records in the partitions in which the consumer has never committed.";
+        scrape.gauges("tiebeam_health_unread_records", help, ["topic", "consumer"], rows);
     }
 
     fn describe(&self, status: &mut NodeStatus) {
