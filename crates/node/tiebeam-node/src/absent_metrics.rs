@@ -15,6 +15,7 @@ fn measure_topics(scrape: &mut Scrape) {
         ("tiebeam_topics_end_offset", "Offset of the next record."),
         ("tiebeam_topics_duplicate_batches", "Batches that were sent again and not stored again."),
         ("tiebeam_topics_lag_records", "Records that the consumer has not committed yet."),
+        ("tiebeam_health_unread_records", "Records in the partitions in which the consumer has never committed."),
     ];
     let no_rows: [([&str; 0], u64); 0] = [];
     for (name, help) in families {
@@ -63,6 +64,7 @@ mod tests {
             "tiebeam_topics_end_offset",
             "tiebeam_topics_duplicate_batches",
             "tiebeam_topics_lag_records",
+            "tiebeam_health_unread_records",
             "tiebeam_workflow_instances",
             "tiebeam_workflow_retries",
             "tiebeam_workflow_large_journals",

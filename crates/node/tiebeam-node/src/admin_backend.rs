@@ -545,13 +545,6 @@ impl Source for AdminBackend {
         for subsystem in self.subsystems.iter() {
             subsystem.measure_cluster(health, scrape);
         }
-
-        // A program without topics describes their metric too, without series.
-        if !cfg!(feature = "durable") {
-            let help = "Records in the partitions in which the consumer has never committed.";
-            let rows: [([&str; 2], u64); 0] = [];
-            scrape.gauges("tiebeam_health_unread_records", help, ["topic", "consumer"], rows);
-        }
     }
 
     fn pipelines(&self) -> Vec<PipelineView> {
