@@ -48,10 +48,9 @@ verify: ## check format, lints, project rules, docs and dependencies; writes not
 	@# With --bin instead of -p, xtask shares its compiled dependencies with the tests.
 	cargo run -q --locked --bin xtask -- tidy
 	cargo run -q --locked --bin xtask -- lint
-	RUSTDOCFLAGS="-D warnings" cargo doc --features $(DOC_FEATURES) --no-deps --locked
-	@# Rustdoc links only to crates that it has documented before, and `surface` follows those links.
-	rm -r "$(TARGET)/doc/tiebeam"
-	RUSTDOCFLAGS="-D warnings" cargo doc --features $(DOC_FEATURES) --no-deps --locked
+	@# The flags differ from those of `doc`, so that cargo doesn't take these pages for the whole documentation.
+	RUSTDOC=$(CURDIR)/scripts/rustdoc-pages.sh RUSTDOCFLAGS="-D warnings --cfg pages_only" \
+		cargo doc --features $(DOC_FEATURES) --no-deps --locked
 	cargo run -q --locked --bin xtask -- surface
 	cargo run -q --locked --bin xtask -- policy
 	@# Without lock files, which nobody who installs a library reads, and which take a minute to resolve.

@@ -14,7 +14,7 @@ const USAGE: &str = "usage: cargo xtask tidy | lint | policy | surface [--write]
   tidy     layers, import cycles, names, leftovers, lengths, plain code, links, examples, indexes: all in crates/dev/xtask/src/tidy
   lint     ruff, mypy, shellcheck, and clippy outside the workspace, on all files but those in crates/dev/xtask/unlinted.txt
   policy   licences, bans, sources and duplicates of the dependencies, as deny.toml states them
-  surface  after `make doc`: the crate tiebeam documents what its public-items.txt lists; --write updates that list
+  surface  after `make verify`: the crate tiebeam documents what its public-items.txt lists; --write updates that list
   release  writes the lists and the generated programs of testbed/releases/COMMIT from the sources as they are now";
 
 /// Where `scripts/setup-lints.sh` installs the linters.
