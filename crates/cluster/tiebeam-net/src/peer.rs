@@ -5,6 +5,7 @@ mod lane_sender;
 mod request;
 mod response;
 mod short_requests;
+mod slow_transfers;
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -22,6 +23,7 @@ pub use lane_sender::LaneSender;
 pub use response::RequestError;
 
 use self::short_requests::ShortRequests;
+use self::slow_transfers::SlowTransfers;
 use crate::certificate::LeafCertificate;
 use crate::certificate_watcher::CertificateWatcher;
 use crate::close::close;
@@ -84,6 +86,7 @@ struct Inner {
     raft_streams: Semaphore,
     request_streams: Semaphore,
     short_requests: Arc<ShortRequests>,
+    slow_transfers: Mutex<SlowTransfers>,
     is_served: AtomicBool,
 }
 
@@ -124,6 +127,7 @@ impl Peer {
                 raft_streams: Semaphore::new(RAFT_STREAMS_MAX as usize),
                 request_streams: Semaphore::new(REQUEST_STREAMS_MAX as usize),
                 short_requests: Arc::default(),
+                slow_transfers: Mutex::default(),
                 is_served: AtomicBool::new(false),
             }),
         }
@@ -245,6 +249,12 @@ impl Peer {
     #[must_use]
     pub fn datagrams_received(&self) -> u64 {
         self.inner.connection.datagrams_received()
+    }
+
+    /// Returns whether large requests or responses keep taking more than 5 s to reach the peer.
+    #[must_use]
+    pub fn is_link_too_slow(&self) -> bool {
+        lock(&self.inner.slow_transfers).are_lasting(tiebeam_world::now())
     }
 
     /// Returns the path on which this node sends. It receives on both.

@@ -57,6 +57,14 @@ impl Cluster {
         session.peer.identity().role == Role::Core && session.supports_paths && !is_off
     }
 
+    /// Returns the nodes that this node's large requests or responses keep taking more than 5 s to reach.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn slow_links(&self) -> Vec<NodeId> {
+        let sessions = self.inner().sessions();
+        sessions.iter().filter(|(_, session)| session.peer.is_link_too_slow()).map(|(node, _)| *node).collect()
+    }
+
     /// Returns the clones of running nodes that keep trying to connect to this node.
     #[must_use]
     pub fn clones(&self) -> Vec<RefusedClone> {

@@ -2,12 +2,15 @@
 //!
 //! The request is `[service u16][length u32][body]`, the response `[status u8][length u32][body]`; big-endian.
 
+use std::pin::pin;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::{Bytes, BytesMut};
+use tiebeam_world::lock;
 
 use super::Inner;
 use super::response::{RequestError, ResponseStatus};
+use super::slow_transfers::SLOW;
 use crate::Service;
 use crate::frames::FRAME_BYTES_MAX;
 use crate::quic::{ReadError, ReadExactError, RecvStream, SendStream, WriteError};
@@ -36,7 +39,7 @@ pub(super) async fn on_stream(peer: &Inner, service: Service, body: &[Bytes]) ->
     let streams = if service == Service::RAFT { &peer.raft_streams } else { &peer.request_streams };
     let _stream = streams.acquire().await.map_err(|_| RequestError::Lost)?;
     let (send, mut recv) = peer.connection.open_bi().await.map_err(|_| RequestError::Lost)?;
-    let mut reset_on_drop = ResetOnDrop(Some(send));
+    let mut request = ResetOnDrop { stream: send, is_answered: false };
 
     let size = u32::try_from(body.iter().map(Bytes::len).sum::<usize>()).expect("checked against the limit");
     let [s0, s1] = service.0.to_be_bytes();
@@ -44,28 +47,48 @@ pub(super) async fn on_stream(peer: &Inner, service: Service, body: &[Bytes]) ->
     let header = Bytes::copy_from_slice(&[s0, s1, l0, l1, l2, l3]);
     let mut chunks: Vec<_> = std::iter::once(header).chain(body.iter().cloned()).collect();
 
-    // A peer that refuses the request stops the stream. Its response contains the reason.
-    if let Some(send) = &mut reset_on_drop.0 {
-        match send.write_all_chunks(&mut chunks).await {
-            Ok(()) | Err(WriteError::Stopped(_)) => {}
+    let response = tokio::select! {
+        biased;
+        Err(lost) = deliver(peer, &mut request.stream, &mut chunks) => return Err(lost),
+        response = read_response(&mut recv) => response,
+    };
+    request.is_answered = true;
+    response
+}
+
+/// Writes a request, and waits until the peer has all of it. Records if that takes long.
+async fn deliver(peer: &Inner, stream: &mut SendStream, chunks: &mut [Bytes]) -> Result<(), RequestError> {
+    let size: usize = chunks.iter().map(Bytes::len).sum();
+    let mut delivery = pin!(async {
+        match stream.write_all_chunks(chunks).await {
+            // A peer that refuses the request stops the stream. Its response contains the reason.
+            Ok(()) | Err(WriteError::Stopped(_)) => stream.finish(),
             Err(_) => return Err(RequestError::Lost),
         }
-        send.finish();
-    }
+        stream.stopped().await;
+        Ok(())
+    });
 
-    let response = read_response(&mut recv).await;
-    drop(reset_on_drop.0.take());
-    response
+    loop {
+        if let Ok(outcome) = tiebeam_world::timeout(SLOW, &mut delivery).await {
+            return outcome;
+        }
+        tracing::debug!(peer = %peer.identity, size, "transfer is slow: the peer doesn't have all of it yet");
+        lock(&peer.slow_transfers).record(tiebeam_world::now());
+    }
 }
 
 /// The sending half of a request. If the caller cancels before the response, the rest of the request isn't sent: on a
 /// slow link it would delay later requests.
-struct ResetOnDrop(Option<SendStream>);
+struct ResetOnDrop {
+    stream: SendStream,
+    is_answered: bool,
+}
 
 impl Drop for ResetOnDrop {
     fn drop(&mut self) {
-        if let Some(send) = &mut self.0 {
-            send.reset();
+        if !self.is_answered {
+            self.stream.reset();
         }
     }
 }

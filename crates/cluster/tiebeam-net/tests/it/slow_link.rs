@@ -70,3 +70,28 @@ async fn rest_of_a_cancelled_request_is_not_sent() {
     let sent = sent.load(Ordering::Relaxed);
     assert!(sent < SIZE / 8, "{sent} of {SIZE} bytes of a cancelled request were sent");
 }
+
+/// The link carries 9 MB a second at most, so the load takes more than ten seconds.
+#[tokio::test(flavor = "multi_thread")]
+async fn link_is_too_slow_while_requests_keep_waiting_for_it() {
+    let authority = authority();
+    let dialler = endpoint(&authority, 2, Role::Core);
+    let acceptor = endpoint(&authority, 1, Role::Core);
+    let (address, _) = slow_link(acceptor.address()).await;
+    let client = connect(&dialler, &acceptor, address).await;
+
+    client.request(Service::RAFT, Bytes::from(vec![7; 100_000])).await.unwrap();
+    assert!(!client.is_link_too_slow());
+
+    let body = Bytes::from(vec![7; 8 * 1024 * 1024]);
+    let load = futures::future::join_all((0..16).map(|_| client.request(Service::RAFT, body.clone())));
+    let is_noticed = async {
+        while !client.is_link_too_slow() {
+            tiebeam_world::sleep(Duration::from_millis(50)).await;
+        }
+    };
+    tokio::select! {
+        _ = load => panic!("the load has passed unnoticed"),
+        () = is_noticed => {}
+    }
+}

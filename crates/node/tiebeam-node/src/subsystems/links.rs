@@ -18,6 +18,7 @@ const RELAYED: ProblemType = ProblemType::warning("link_relayed", "link", Area::
 const BROKEN: ProblemType = ProblemType::critical("link_broken", "link", Area::Nodes);
 const MTU_TOO_SMALL: ProblemType = ProblemType::warning("mtu_too_small", "link", Area::Nodes);
 const LOSSY: ProblemType = ProblemType::warning("link_lossy", "link", Area::Nodes);
+const SLOW: ProblemType = ProblemType::warning("link_slow", "link", Area::Nodes);
 const CLONED: ProblemType = ProblemType::critical("node_cloned", "node", Area::Nodes);
 
 const REMEDY: &str = "let UDP pass between them in both directions; tiebeam cluster links shows all links";
@@ -45,6 +46,10 @@ impl Subsystem for Links {
             let own = cluster.links().into_iter().filter(|link| link.from == cluster.node());
             let found = own.flat_map(|link| link_problems(&names.describe(link))).collect();
             let mut problems = lock(&failures).keep_lasting(found, now());
+
+            for peer in cluster.slow_links() {
+                problems.push(slow_link(&names.get(cluster.node()), &names.get(peer)));
+            }
             for refused in cluster.clones() {
                 let name = names.get(refused.node);
                 let what = format!("a second process at {} claims to be {name}, and is refused", refused.address);
@@ -52,7 +57,7 @@ impl Subsystem for Links {
             }
             ready(Ok(problems))
         };
-        vec![Check::of_node("links", &[RELAYED, BROKEN, MTU_TOO_SMALL, LOSSY, CLONED], check)]
+        vec![Check::of_node("links", &[RELAYED, BROKEN, MTU_TOO_SMALL, LOSSY, SLOW, CLONED], check)]
     }
 
     fn operations(&self) -> Operations {
@@ -109,6 +114,12 @@ pub(crate) fn broken_link(one: &str, other: &str) -> ClusterProblem {
     let first = one.min(other);
     let second = one.max(other);
     BROKEN.of(format!("{first}/{second}"), format!("{first} and {second} are up, but can't reach each other"), REMEDY)
+}
+
+fn slow_link(from: &str, to: &str) -> ClusterProblem {
+    let object = format!("{}/{}", from.min(to), from.max(to));
+    let what = format!("the link from {from} to {to} is too slow for its load: transfers take more than 5 s");
+    SLOW.of(object, what, "write less, take other traffic off the link, or give it more bandwidth")
 }
 
 /// The names of the members.
