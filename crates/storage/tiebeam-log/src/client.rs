@@ -8,6 +8,9 @@
 //! - There is no answer. The client pauses and asks the next replica, until the caller's timeout. The command may have
 //!   been committed all the same, so state machines must recognise repetitions.
 //!
+//! An attempt that takes long goes on while its replica confirms that it leads, since a copy would only follow it over
+//! the same links. The leader itself ends an attempt for which it makes no progress.
+//!
 //! `Client::request_leader` is that loop, and `group/serve.rs` is the replica's side.
 
 mod attempt;
@@ -26,8 +29,9 @@ use tiebeam_resilience::Backoff;
 use tiebeam_wire::{ClusterVersion, GroupId, NodeId, codec};
 use tiebeam_world::{ClusterClock, lock};
 
-use self::attempt::{Attempt, AttemptError};
+use self::attempt::{Attempt, AttemptError, Deadline, Limits};
 use crate::message::{COMMAND_BYTES_MAX, GroupReply, Kind, WIRE_VERSION, envelope, open_envelope};
+use crate::progress::{CHECK_TIMEOUT, REQUEST_TIME_MAX, while_progressing};
 use crate::transport::{Channel, Transport, TransportError};
 
 /// A group and the nodes that hold it.
@@ -133,7 +137,7 @@ impl fmt::Debug for Client {
     }
 }
 
-/// How long one attempt at one replica may take. A dead leader costs at most this before the next one is asked.
+/// How long one attempt may take unless its replica confirms that it leads. A dead leader costs at most this before the next one is asked.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_millis(2_500);
 
 /// The same for a forwarded request: its sender must get the error before its own timeout.
@@ -142,8 +146,7 @@ const FORWARD_TIMEOUT: Duration = Duration::from_secs(2);
 /// The largest request for which those timeouts hold, in bytes.
 const USUAL_REQUEST_BYTES_MAX: usize = 2 * 1024 * 1024;
 
-/// The bandwidth that is assumed for the rest of a larger request. If its attempt ended before it could be replicated,
-/// each further attempt would add a copy of it to the log.
+/// The bandwidth that is assumed for the rest of a larger request, which may keep a leader too busy to confirm anything.
 const LARGE_REQUEST_BYTES_PER_SECOND: usize = 256 * 1024;
 
 /// How many redirects in a row a request follows before it pauses. A forwarded one then fails.
@@ -209,6 +212,24 @@ impl Client {
         timeout: Duration,
     ) -> Result<Answer, ClientError> {
         self.request_leader(route, Kind::Propose, &command, timeout).await
+    }
+
+    /// As [`Client::propose`], but `timeout` doesn't end an attempt at a leader that works on it. For callers that would
+    /// propose the command again.
+    ///
+    /// # Errors
+    /// As [`Client::propose`].
+    #[doc(hidden)]
+    pub fn propose_patiently<'a>(
+        &'a self,
+        route: &'a Route,
+        command: Bytes,
+        timeout: Duration,
+    ) -> BoxFuture<'a, Result<Bytes, ClientError>> {
+        Box::pin(async move {
+            let answer = self.retry_until_answered(route, Kind::Propose, &command, timeout, Deadline::Soft).await?;
+            Ok(answer.reply)
+        })
     }
 
     /// Commits a command that must not be applied twice, and returns the state machine's answer.
@@ -421,7 +442,7 @@ impl Client {
         body: &'a [u8],
         timeout: Duration,
     ) -> BoxFuture<'a, Result<Answer, ClientError>> {
-        self.retry_until_answered(route, kind, body, timeout).boxed()
+        self.retry_until_answered(route, kind, body, timeout, Deadline::Hard).boxed()
     }
 
     /// Follows redirects, and tries the replicas in turn, until the leader answers or `timeout` is over.
@@ -431,6 +452,7 @@ impl Client {
         kind: Kind,
         body: &[u8],
         timeout: Duration,
+        deadline: Deadline,
     ) -> Result<Answer, ClientError> {
         tiebeam_world::consume_budget().await;
         check_size(route, body)?;
@@ -449,8 +471,9 @@ impl Client {
             self.check_exclusions(group, kind, timeout).await?;
 
             let left = timeout.saturating_sub(tiebeam_world::now().since(start));
+            let limits = Limits { usual: left.min(attempt_timeout), longest: deadline.longest_attempt(left) };
             let attempt = match to {
-                Some(node) if !left.is_zero() => self.attempt(node, &request, left.min(attempt_timeout)).await,
+                Some(node) if !left.is_zero() => self.attempt_while_leading(node, group, &request, limits).await,
                 Some(_) => Attempt::Failed(AttemptError::NoTimeLeft),
                 None => Attempt::Failed(AttemptError::NoReplicas),
             };
@@ -509,8 +532,13 @@ impl Client {
         let replicas = self.replicas(&Route { group, replicas: vec![addressed] });
         let leader = if kind == Kind::Peek { None } else { self.leader_hint(group) };
         let mut to = leader.or_else(|| random_replica(&replicas)).ok_or(AttemptError::NoReplicas)?;
+
+        // The program cancels the request when its own time is up. Any replica answers a peek, so none confirms it.
+        let usual = FORWARD_TIMEOUT + transfer_time(request);
+        let limits = Limits { usual, longest: if kind == Kind::Peek { usual } else { REQUEST_TIME_MAX } };
+
         for _ in 0..REDIRECTS_MAX {
-            let reply = match self.attempt(to, request, FORWARD_TIMEOUT + transfer_time(request)).await {
+            let reply = match self.attempt_while_leading(to, group, request, limits).await {
                 Attempt::Done(bytes) => GroupReply::Done(bytes),
                 Attempt::Nothing => GroupReply::Nothing,
                 // That replica has not acted on the request.
@@ -548,6 +576,26 @@ impl Client {
         let waited = timeout.min(EXCLUDED_PAUSE);
         tiebeam_world::sleep(waited).await;
         Err(ClientError { group, waited, last: format!("{EXCLUDED}: {exclusion}") })
+    }
+
+    /// As [`Client::attempt`], and waits beyond the usual time while `node` confirms that it leads `group`.
+    async fn attempt_while_leading(&self, node: NodeId, group: GroupId, request: &Bytes, limits: Limits) -> Attempt {
+        let attempt = self.attempt(node, request, limits.longest);
+        if limits.longest <= limits.usual {
+            return attempt.await;
+        }
+
+        let outcome = while_progressing(attempt, limits.usual, || self.is_leader(node, group)).await;
+        outcome.unwrap_or(Attempt::Failed(AttemptError::Transport(TransportError::Timeout(node))))
+    }
+
+    /// Returns whether a majority follows `node`. Only such a replica answers this question, in all releases.
+    async fn is_leader(&self, node: NodeId, group: GroupId) -> bool {
+        let question = envelope(group, Kind::IsMember, &[]);
+        let is_leader = matches!(self.attempt(node, &question, CHECK_TIMEOUT).await, Attempt::Done(_));
+
+        tracing::debug!(%group, %node, is_leader, "request is slow, and is awaited only if its replica leads");
+        is_leader
     }
 
     /// Sends `request` to the replica on `node` once, and classifies its answer.

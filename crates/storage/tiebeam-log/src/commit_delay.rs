@@ -73,8 +73,8 @@ const fn command_bytes(entry: &Entry) -> usize {
     if let EntryPayload::Normal(Command(command)) = &entry.payload { command.len() } else { 0 }
 }
 
-/// Delays appends without entries, which only announce the commit index, until the next entries carry it as well. Only
-/// one append is in flight at a time, so otherwise each command would wait for the announcement of the one before.
+/// Delays appends without entries, which only announce the commit index, until the next entries carry it as well. Few
+/// appends are in flight at a time, so otherwise a command could wait for the announcement of the one before.
 ///
 /// While no request at the follower may wait for the entries, only some appends announce a newer commit index.
 pub(crate) fn delay_commit_only_appends<S>(input: S, is_peeked: IsPeeked) -> impl Stream<Item = Append>

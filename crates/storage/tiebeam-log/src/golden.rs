@@ -137,6 +137,7 @@ fn entries_are_read_as_written_and_share_their_commands() {
 #[test]
 fn request_in_its_envelope_matches_golden_bytes() {
     assert_eq!(hex::encode(encode_request(GroupId(258), Kind::Vote, &"tie")), "0201000000000000020103746965");
+    assert_eq!(hex::encode(encode_request(GroupId(258), Kind::NextAppend, &"tie")), "0201000000000000290103746965");
 }
 
 /// Fails if nodes of adjacent versions can't communicate during an upgrade of the cluster.

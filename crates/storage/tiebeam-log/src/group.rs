@@ -1,5 +1,6 @@
 //! A node's replica of a replicated log, and the handle to it.
 
+mod append_order;
 mod batching;
 mod candidacy;
 mod compact;

@@ -37,6 +37,7 @@ use crate::elections::Elections;
 use crate::group::{ChangeError, Group, GroupStatus, Holders, OpenError, Parts, Recovery, Refusal, Replica};
 use crate::heartbeats::{HeartbeatAnswers, HeartbeatBatcher, PendingReads};
 use crate::message::{Kind, WIRE_VERSION, open_envelope};
+use crate::network::EarlyAppends;
 use crate::placement_rules::PlacementRules;
 use crate::starts::Starts;
 use crate::transport::{Asker, Channel, Transport};
@@ -82,6 +83,7 @@ struct Inner {
     recovery: Arc<Recovery>,
     transport: Arc<dyn Transport>,
     heartbeats: Arc<HeartbeatBatcher>,
+    early_appends: Arc<EarlyAppends>,
     /// The time from proposal to application of entries proposed here, in seconds.
     committed: Arc<Histogram>,
     active: Arc<ActiveReplicas>,
@@ -158,6 +160,7 @@ impl Groups {
             memory: Memory::default(),
             recovery: Arc::new(Recovery::new(transport.exclusions())),
             heartbeats: HeartbeatBatcher::new(Arc::clone(&transport)),
+            early_appends: Arc::default(),
             committed: Arc::new(Histogram::seconds()),
             active: Arc::default(),
             rules: Arc::default(),
@@ -231,6 +234,7 @@ impl Groups {
             transport: Arc::clone(&inner.transport),
             reads: Arc::new(PendingReads::new(Arc::clone(&inner.heartbeats))),
             followers: Arc::default(),
+            early_appends: Arc::clone(&inner.early_appends),
             committed: Arc::clone(&inner.committed),
             active: Arc::clone(&inner.active),
             rules: Arc::clone(&inner.rules),

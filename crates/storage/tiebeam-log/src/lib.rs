@@ -68,6 +68,7 @@ mod network;
 mod peek_waiters;
 mod peer_log;
 mod placement_rules;
+mod progress;
 mod raft_logging;
 mod raft_wire;
 mod record_file;

@@ -72,6 +72,8 @@ pub(crate) enum Kind {
     CommittedUpTo = 35,
     /// Asks how late the node's timers are at worst, in milliseconds. Older programs refuse this.
     TimerDelay = 40,
+    /// An append whose predecessor is in flight, so that the follower waits for that. From cluster version 5 on.
+    NextAppend = 41,
     /// Asks the receiver to admit the sender, whose data directory is a copy. Older programs refuse this.
     Admit = 50,
 }
@@ -105,6 +107,7 @@ impl Kind {
             Self::PeerLog,
             Self::CommittedUpTo,
             Self::TimerDelay,
+            Self::NextAppend,
             Self::Admit,
         ];
         all.into_iter().find(|kind| *kind as u8 == byte)
@@ -138,7 +141,7 @@ pub(crate) fn open_envelope(mut bytes: Bytes) -> Option<(GroupId, Kind, Bytes)> 
     Some((GroupId(group), Kind::from_byte(bytes[8])?, body))
 }
 
-/// A part of a snapshot. The parts are sent in order, and the last one makes the receiver install the snapshot.
+/// A part of a snapshot. The parts are stored in order, and the last one makes the receiver install the snapshot.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct SnapshotChunk {
     pub(crate) vote: Vote,
@@ -146,6 +149,12 @@ pub(crate) struct SnapshotChunk {
     pub(crate) bytes_total: u64,
     pub(crate) offset: u64,
     pub(crate) data: Bytes,
+}
+
+impl SnapshotChunk {
+    pub(crate) const fn is_last(&self) -> bool {
+        self.offset + self.data.len() as u64 == self.bytes_total
+    }
 }
 
 /// A replica's answer to a proposal or a query.

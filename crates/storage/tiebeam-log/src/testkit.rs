@@ -44,11 +44,15 @@ struct State {
     version: Option<ClusterVersion>,
     clocks: HashMap<NodeId, ClusterClock>,
     answer_delay: Option<Duration>,
+    link: Option<Link>,
     /// The pairs of a node and another one whose earlier starts it refuses, since the first one was cut off last.
     replaced: HashSet<(NodeId, NodeId)>,
     requests: u64,
     request_bytes: u64,
 }
+
+/// Returns how long a request of so many bytes takes to arrive.
+type Link = Arc<dyn Fn(usize) -> Duration + Send + Sync>;
 
 struct NodeTransport {
     mesh: Mesh,
@@ -91,6 +95,11 @@ impl Mesh {
     /// Lets each answer take `delay` from now on.
     pub fn delay_answers(&self, delay: Duration) {
         self.state.lock().unwrap().answer_delay = Some(delay);
+    }
+
+    /// Lets each request take the time that `link` returns for its size, from now on.
+    pub fn delay_requests(&self, link: impl Fn(usize) -> Duration + Send + Sync + 'static) {
+        self.state.lock().unwrap().link = Some(Arc::new(link));
     }
 
     /// Returns the clock of `node`, with which a test sets the time that the node sees.
@@ -137,10 +146,14 @@ impl Transport for NodeTransport {
 
         let asker = Asker { node: self.node, role: self.role };
         let delay = state.answer_delay;
+        let transfer = state.link.as_ref().map(|link| link(body.len()));
 
         async move {
             let handler = handler.ok_or(TransportError::Unreachable(to))?;
             let delayed = async {
+                if let Some(transfer) = transfer {
+                    tiebeam_world::sleep(transfer).await;
+                }
                 let answer = handler(asker, body).await;
                 if let Some(delay) = delay {
                     tiebeam_world::sleep(delay).await;

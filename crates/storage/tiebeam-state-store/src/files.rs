@@ -206,6 +206,13 @@ impl Download {
         (self.draft.written != self.wanted).then_some(self.draft.written.bytes)
     }
 
+    /// Returns the offsets of all parts that are missing, so that they can be requested ahead.
+    pub fn missing_offsets(&self) -> impl Iterator<Item = u64> + use<> {
+        // An empty file with a wrong checksum has a part too, which `append` then refuses.
+        let end = self.wanted.bytes;
+        self.next_offset().into_iter().flat_map(move |next| (next..end.max(next + 1)).step_by(PART_BYTES))
+    }
+
     /// Appends the next part.
     ///
     /// # Errors

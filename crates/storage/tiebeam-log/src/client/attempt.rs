@@ -1,10 +1,41 @@
-//! The outcomes of one attempt at one replica.
+//! The time limits and the outcomes of one attempt at one replica.
+
+use std::time::Duration;
 
 use bytes::Bytes;
 use tiebeam_wire::NodeId;
 use tiebeam_wire::codec::DecodeError;
 
+use crate::progress::REQUEST_TIME_MAX;
 use crate::transport::TransportError;
+
+/// How long an attempt may take.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Limits {
+    /// The time that it gets in any case.
+    pub(super) usual: Duration,
+    /// The time that it gets while its replica confirms that it leads.
+    pub(super) longest: Duration,
+}
+
+/// What the end of the caller's time means for the running attempt.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Deadline {
+    /// It ends.
+    Hard,
+    /// It goes on while its replica leads.
+    Soft,
+}
+
+impl Deadline {
+    /// Returns [`Limits::longest`] for a caller that has this much time `left`.
+    pub(super) fn longest_attempt(self, left: Duration) -> Duration {
+        match self {
+            Self::Hard => left,
+            Self::Soft => left.max(REQUEST_TIME_MAX),
+        }
+    }
+}
 
 /// The outcome of one attempt at one replica.
 pub(super) enum Attempt {

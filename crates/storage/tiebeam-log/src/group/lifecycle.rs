@@ -70,6 +70,7 @@ impl Started {
             transport: Arc::clone(&parts.transport),
             reads: Arc::clone(&parts.reads),
             followers: Arc::clone(&parts.followers),
+            early_appends: Arc::clone(&parts.early_appends),
             batch_wait: parts.config.heartbeat_interval / 5,
             is_peeked: shared.read().is_peeked(),
         };

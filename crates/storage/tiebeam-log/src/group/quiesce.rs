@@ -16,7 +16,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::StreamExt;
-use futures::future::{BoxFuture, FutureExt};
+use futures::future::{BoxFuture, FutureExt, try_join};
 use futures::stream::FuturesUnordered;
 use openraft::ReadPolicy;
 use serde::{Deserialize, Serialize};
@@ -258,22 +258,33 @@ impl Replica {
         let _turn = self.parts.active.turn_to_wake().await;
         let leads = self.leadership().leader == Some(self.parts.node);
 
-        // A leader that hibernates wakes the others when it asks for their votes.
-        let is_reached = (leads && self.is_hibernating()) || self.reaches_another(Kind::Wake).await;
-
-        // A follower starts its core too: that begins with a lease, which must be over when an election is due.
-        if is_reached
-            && let Ok(raft) = self.raft().await
-            && leads
-        {
-            // A leader's turn lasts until it has its lease again. On a busy node, that would time out for all at once.
-            let _pending_read = self.parts.reads.begin();
-            // The request that has woken the group tries again, and reports a failure.
-            let _ = tiebeam_world::timeout(ASK_TIMEOUT, raft.ensure_linearizable(ReadPolicy::ReadIndex)).await;
-        }
+        let is_reached = if !leads {
+            let is_reached = self.reaches_another(Kind::Wake).await;
+            if is_reached {
+                // A new core begins with a lease, which must be over when an election is due.
+                drop(self.raft().await);
+            }
+            is_reached
+        } else if self.is_hibernating() {
+            // It wakes the others when it asks for their votes.
+            self.renew_lease().await;
+            true
+        } else {
+            // The heartbeat doesn't wait for the answers, which would cost the request a round trip.
+            let woken = async { self.reaches_another(Kind::Wake).await.then_some(()).ok_or(()) };
+            try_join(woken, self.renew_lease().map(Ok)).await.is_ok()
+        };
 
         let reason = if is_reached { "the others are woken" } else { "no other replica answers" };
         self.change_activity(|now| *now == Activity::Waking, Activity::Active, reason);
+    }
+
+    /// A leader's turn to wake lasts until it has its lease again. On a busy node, that would time out for all at once.
+    async fn renew_lease(&self) {
+        let Ok(raft) = self.raft().await else { return };
+        let _pending_read = self.parts.reads.begin();
+        // The request that has woken the group tries again, and reports a failure.
+        let _ = tiebeam_world::timeout(ASK_TIMEOUT, raft.ensure_linearizable(ReadPolicy::ReadIndex)).await;
     }
 
     /// Sends a request to all other members, and returns at the first answer. Returns false if all requests have

@@ -23,7 +23,7 @@ use tiebeam_metrics::Histogram;
 use tiebeam_storage::{Blocked, SnapshotStore, Wal};
 use tiebeam_wire::{GroupId, Instant, NodeId};
 use tiebeam_world::{TaskGuard, lock};
-use tokio::sync::{OwnedSemaphorePermit, watch};
+use tokio::sync::{Notify, OwnedSemaphorePermit, watch};
 use tracing::{Instrument as _, Span};
 
 use crate::active_replicas::{ActiveReplicas, STARTING_TIME_MAX, log_lifecycle};
@@ -31,6 +31,7 @@ use crate::config::{GroupConfig, Snapshots};
 use crate::disk_check::DiskCheck;
 use crate::elections::Elections;
 use crate::followers::Followers;
+use crate::group::append_order::AppendOrder;
 use crate::group::batching::ProposalBatcher;
 use crate::group::error::{OpenError, ProposeError};
 use crate::group::lifecycle::Started;
@@ -43,6 +44,7 @@ use crate::group::timers::ElectionTimer;
 use crate::heartbeats::PendingReads;
 use crate::lag::CommitHistory;
 use crate::message::COMMAND_BYTES_MAX;
+use crate::network::EarlyAppends;
 use crate::placement_rules::PlacementRules;
 use crate::raft_logging::filtered;
 use crate::shared_state::SharedState;
@@ -82,6 +84,7 @@ pub(crate) struct Parts {
     pub(crate) reads: Arc<PendingReads>,
     /// What each follower has acknowledged to this replica.
     pub(crate) followers: Arc<Followers>,
+    pub(crate) early_appends: Arc<EarlyAppends>,
     /// The times from proposal to reply, in seconds.
     pub(crate) committed: Arc<Histogram>,
     /// Limits how many replicas of the node start, wake and campaign at once.
@@ -117,6 +120,9 @@ pub(crate) struct Replica {
     tasks: Mutex<Vec<TaskGuard>>,
     /// The snapshot that is being received, if any.
     pub(super) incoming: tokio::sync::Mutex<Option<IncomingSnapshot>>,
+    /// Notified whenever a chunk takes its turn at `incoming`.
+    pub(super) chunk_turns: Notify,
+    pub(super) append_order: AppendOrder,
     /// Locked while a received snapshot is installed.
     pub(super) installation: Arc<tokio::sync::Mutex<()>>,
     /// The nodes that are to hold the group, if the caller has named them.
@@ -202,6 +208,8 @@ impl Replica {
             last_leader: Mutex::new(last_leader),
             tasks: Mutex::default(),
             incoming: tokio::sync::Mutex::default(),
+            chunk_turns: Notify::new(),
+            append_order: AppendOrder::default(),
             installation: Arc::default(),
             holders: Mutex::default(),
             takes_part: AtomicBool::new(false),

@@ -18,12 +18,15 @@ use tiebeam_state_store::Download;
 use tiebeam_storage::SnapshotDraft;
 use tiebeam_wire::{NodeId, Role, codec};
 use tiebeam_world::{blocking_io, error_chain, lock};
+use tokio::sync::MutexGuard;
 
+use super::append_order::End;
 use super::error::ProposeError;
 use super::outdated::brings_up_to_date;
 use super::refusal::{Refusal, SNAPSHOT_BYTES_MAX};
 use super::replica::{LINEARIZE_TIMEOUT, Replica};
 use crate::message::{GroupReply, Kind, SnapshotChunk, TO_LEAD, WIRE_VERSION};
+use crate::progress::while_progressing;
 use crate::raft_logging::filtered;
 use crate::raft_wire::{AppendAnswer, Candidacy};
 use crate::snapshot::{IncomingSnapshot, Snapshot, SnapshotData, openraft_snapshot};
@@ -31,7 +34,8 @@ use crate::store::to_disk;
 use crate::transport::Asker;
 use crate::type_config::{RaftTypes, Vote};
 
-/// How long a leader waits for another node's proposal to commit. It may still commit later.
+/// How long a leader waits for another node's proposal to commit, unless it is still sending entries to its followers.
+/// It may still commit later.
 const PROPOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How long a replica waits for an answer of the state machine. The client's timeout is longer.
@@ -46,7 +50,7 @@ impl Replica {
     /// replica takes part, and votes, snapshots and transfers are refused while its disk hangs.
     pub(crate) async fn serve_raft(&self, kind: Kind, from: NodeId, body: &[u8]) -> Result<Bytes, Refusal> {
         self.parts.recovery.check_serving()?;
-        if matches!(kind, Kind::Append | Kind::Vote | Kind::PreVote | Kind::SnapshotChunk) {
+        if matches!(kind, Kind::Append | Kind::NextAppend | Kind::Vote | Kind::PreVote | Kind::SnapshotChunk) {
             self.refuse_earlier_group().await?;
         }
 
@@ -79,6 +83,7 @@ impl Replica {
                 Ok(codec::encode(WIRE_VERSION, &is_from_leader).into())
             }
             Kind::Append => self.serve_append(decode_request(body)?, from).await,
+            Kind::NextAppend => Box::pin(self.serve_next_append(decode_request(body)?, from)).await,
             _ if self.parts.wal.is_hung() => Err(Refusal::DiskHangs),
             Kind::Vote => self.serve_candidate(kind, decode_request(body)?).await,
             // A quiesced replica got no heartbeats, so it can't tell whether there is a leader. If there is one, it
@@ -132,6 +137,16 @@ impl Replica {
         self.takes_part() && self.leadership().stopped.is_none() && has_working_disk && !self.leaves_leading_to_others()
     }
 
+    async fn serve_next_append(&self, append: AppendEntriesRequest<RaftTypes>, from: NodeId) -> Result<Bytes, Refusal> {
+        if !self.append_order.wait_for_predecessor(&append).await {
+            tracing::debug!(group = %self.id, %from, "predecessor of an append hasn't come in time");
+        }
+
+        // The node may have left its cluster meanwhile.
+        self.parts.recovery.check_serving()?;
+        self.serve_append(append, from).await
+    }
+
     async fn serve_append(&self, append: AppendEntriesRequest<RaftTypes>, from: NodeId) -> Result<Bytes, Refusal> {
         if let Some(later) = self.later_vote_than(&append.vote) {
             tracing::debug!(group = %self.id, %from, "append refused: its leader is older than the join point");
@@ -161,7 +176,7 @@ impl Replica {
 
         let raft = self.raft().await?;
         let is_complete = brings_up_to_date(&append);
-        let result = raft.append_entries(append).await;
+        let result = self.append_order.submit(End::of(&append), raft.append_entries(append)).await;
         if is_complete && matches!(result, Ok(Ok(_))) {
             lock(&self.disk_check).on_up_to_date();
         }
@@ -172,10 +187,10 @@ impl Replica {
         self.parts.recovery.check_serving()?;
 
         let reply = match kind {
-            Kind::Propose => match tiebeam_world::timeout(PROPOSE_TIMEOUT, self.propose_or_batch(body)).await {
-                Ok(reply) => reply,
-                Err(_) => self.not_committed_in_time(),
-            },
+            Kind::Propose => {
+                let reply = while_progressing(self.propose_or_batch(body), PROPOSE_TIMEOUT, || self.is_replicating());
+                reply.await.unwrap_or_else(|| self.not_committed_in_time())
+            }
             Kind::ProposeAll => Box::pin(self.propose_all(decode_request(&body)?)).await,
             Kind::Query => {
                 let round = async { self.linearize(openraft::ReadPolicy::ReadIndex).await };
@@ -207,6 +222,12 @@ impl Replica {
         Ok(codec::encode(WIRE_VERSION, &reply).into())
     }
 
+    /// Returns whether commands are only slow to commit: this replica sends entries, and a majority follows it.
+    async fn is_replicating(&self) -> bool {
+        let is_sending = self.parts.followers.is_sending() && !self.is_blocked();
+        is_sending && self.linearize(openraft::ReadPolicy::ReadIndex).await.is_ok()
+    }
+
     fn not_committed_in_time(&self) -> GroupReply {
         let blocked = self.parts.wal.blocked().map(|blocked| blocked.to_string());
         let reason = blocked.unwrap_or_else(|| "no quorum in time".to_owned());
@@ -217,10 +238,10 @@ impl Replica {
     async fn propose_all(&self, commands: Vec<Bytes>) -> GroupReply {
         // They get as much time as they would have had one after the other.
         let timeout = PROPOSE_TIMEOUT.saturating_mul(u32::try_from(commands.len()).unwrap_or(u32::MAX));
-        match tiebeam_world::timeout(timeout, self.commit_all(commands)).await {
-            Ok(Ok(replies)) => GroupReply::Done(codec::encode(WIRE_VERSION, &replies).into()),
-            Ok(Err(unknown)) => GroupReply::Unavailable(unknown.to_string()),
-            Err(_) => self.not_committed_in_time(),
+        match while_progressing(self.commit_all(commands), timeout, || self.is_replicating()).await {
+            Some(Ok(replies)) => GroupReply::Done(codec::encode(WIRE_VERSION, &replies).into()),
+            Some(Err(unknown)) => GroupReply::Unavailable(unknown.to_string()),
+            None => self.not_committed_in_time(),
         }
     }
 
@@ -294,7 +315,9 @@ impl Replica {
             );
         }
 
-        let mut incoming = self.incoming.lock().await;
+        let mut incoming = self.turn_of(&chunk).await;
+        // Those that are woken wait for the lock, and so see the outcome of this chunk.
+        self.chunk_turns.notify_waiters();
         if chunk.offset == 0 {
             if chunk.bytes_total > SNAPSHOT_BYTES_MAX {
                 return Err(Refusal::SnapshotTooLarge { bytes: chunk.bytes_total });
@@ -332,6 +355,23 @@ impl Replica {
         drop(incoming);
         let snapshot = openraft_snapshot(&chunk.meta, SnapshotData::Received(draft));
         self.install(chunk.vote, snapshot, files).await
+    }
+
+    /// Locks the incoming snapshot once it has the chunks before `chunk`, which that may have overtaken. The leader
+    /// cancels the wait if one of them fails.
+    async fn turn_of(&self, chunk: &SnapshotChunk) -> MutexGuard<'_, Option<IncomingSnapshot>> {
+        loop {
+            let incoming = self.incoming.lock().await;
+            let is_early =
+                |partial: &IncomingSnapshot| partial.vote == chunk.vote && partial.draft.len() < chunk.offset;
+            if !incoming.as_ref().is_some_and(is_early) {
+                return incoming;
+            }
+
+            let next_turn = self.chunk_turns.notified();
+            drop(incoming);
+            next_turn.await;
+        }
     }
 
     /// Installs a received snapshot after the previous one, also if the leader has stopped waiting for that. Each holds

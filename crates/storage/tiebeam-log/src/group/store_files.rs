@@ -6,6 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::StreamExt as _;
+use futures::stream::FuturesOrdered;
 use tiebeam_state_store::{Download, FileInfo, Files, Manifest, Merge, Rewrite};
 use tiebeam_storage::disk::is_shortage;
 use tiebeam_wire::{NodeId, codec};
@@ -20,6 +22,12 @@ use crate::transport::Channel;
 
 /// How long the leader may take to send a part of a file.
 const PART_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// The most parts of a file that are requested at once. Each has up to 1 MiB.
+const PARTS_MAX: usize = 8;
+
+/// While parts take less time than this, each lets one more be in flight.
+const QUICK_PART: Duration = Duration::from_secs(1);
 
 /// The size from which on a node runs one merge after the other. Smaller ones go on meanwhile.
 const LARGE_MERGE_BYTES: u64 = 64 * 1024 * 1024;
@@ -135,13 +143,27 @@ impl Replica {
         let begun = lock(&files.downloads).get(&info.id).cloned();
         let directory = files.files.clone();
         let mut download = blocking_io(move || begun.map_or_else(|| directory.download(info), Ok)).await?;
+
+        let mut parts = FuturesOrdered::new();
+        let mut parts_max = 1;
         loop {
             lock(&files.downloads).insert(info.id, download.clone());
-            let Some(offset) = download.next_offset() else { return Ok(download) };
+            if download.next_offset().is_none() {
+                return Ok(download);
+            }
 
-            let request = envelope(self.id, Kind::StoreFile, &codec::encode(WIRE_VERSION, &(info.id, offset)));
-            let part = self.parts.transport.request(leader, Channel::Raft, request, PART_TIMEOUT).await;
+            for offset in download.missing_offsets().take(parts_max).skip(parts.len()) {
+                let request = envelope(self.id, Kind::StoreFile, &codec::encode(WIRE_VERSION, &(info.id, offset)));
+                parts.push_back(self.parts.transport.request(leader, Channel::Raft, request, PART_TIMEOUT));
+            }
+
+            let began = tiebeam_world::now();
+            let part = parts.next().await.expect("an incomplete file has a missing part");
             let part = part.map_err(io::Error::other)?;
+            // Parts share the link, so on a slow one many of them would all time out.
+            let is_quick = tiebeam_world::now().since(began) < QUICK_PART;
+            parts_max = if is_quick { (parts_max + 1).min(PARTS_MAX) } else { 1 };
+
             download = blocking_io(move || download.append(&part).map(|()| download)).await?;
         }
     }

@@ -275,8 +275,9 @@ async fn large_command_gets_more_time_before_it_is_proposed_again() {
         let counted = Arc::clone(&attempts);
         mesh.of(NODES[0], Role::Core).serve(
             Channel::Group,
-            Arc::new(move |_, _| {
-                *counted.lock().unwrap() += 1;
+            Arc::new(move |_, request| {
+                // The client also asks whether the replica leads.
+                *counted.lock().unwrap() += usize::from(request.len() >= bytes);
                 Box::pin(std::future::pending())
             }),
         );

@@ -20,6 +20,7 @@ mod recovery;
 mod remove;
 mod restored_snapshot;
 mod second_founding;
+mod slow_links;
 mod snapshot;
 mod stalled_disk;
 mod stored;
