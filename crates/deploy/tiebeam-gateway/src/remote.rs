@@ -9,6 +9,8 @@
 //!     | -- Close -----------------------------> |
 //! ```
 //!
+//! The receiver of a body sends `Credit` together with `Open` or `Continue`, so that the sender needn't wait for it.
+//!
 //! The call counts as running until `Close`. So a node that has drained its instances has no answer left to deliver.
 
 use axum::body::Body;
@@ -20,6 +22,7 @@ use crate::endpoint::{Endpoints, Name};
 use crate::exchange::{Answer, Content, ProxyRequest};
 use crate::message::Failure;
 use crate::meter::RunningCall;
+use crate::subscription::may_stay_open;
 use crate::tunnel::{HeaderBlock, Message, Open, RequestHead, Tunnel, TunnelBody, send_body};
 use crate::upload::Upload;
 
@@ -87,6 +90,9 @@ async fn serve_request(endpoints: &Endpoints, tunnel: &Tunnel, name: &Name, head
     let request = decode_head(head, tunnel)?;
     let ask_for_body = || {
         if request.body.whole().is_none() {
+            if !may_stay_open(&request.headers) {
+                tunnel.expect_body();
+            }
             // If the connection is lost, the body fails.
             let _ = tunnel.send_continue();
         }

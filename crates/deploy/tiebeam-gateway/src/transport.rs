@@ -21,6 +21,7 @@ use crate::exchange::{Answer, ProxyRequest};
 use crate::message::{Call, Failure, Reply, Request, VERSION};
 use crate::meter::RunningCall;
 use crate::remote;
+use crate::subscription::may_stay_open;
 use crate::tunnel::{Open, RequestHead, Tunnel, Tunnels};
 
 /// The maximum number of calls from this node to another; further calls wait. It is two thirds of what a connection
@@ -72,6 +73,9 @@ impl Transport {
             return self.endpoints.exchange(&(to.service.to_string(), to.id.clone()), request, &|| ()).await;
         }
         let tunnel = self.open_tunnel(to, Some(remote::encode_head(request))).await?;
+        if !may_stay_open(&request.headers) {
+            tunnel.expect_body();
+        }
         remote::receive_answer(tunnel, &request.body).await
     }
 

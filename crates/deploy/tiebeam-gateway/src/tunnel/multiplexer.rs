@@ -298,6 +298,7 @@ impl Tunnel {
                 return Poll::Ready(Err(error));
             }
             state.reader = Some(cx.waker().clone());
+            state.window.note_waiting_reader();
             return Poll::Pending;
         };
         if state.window.consume(message.window_bytes()) {
@@ -309,7 +310,16 @@ impl Tunnel {
         Poll::Ready(Ok(message))
     }
 
-    /// Sends [`Message::Continue`] without waiting. It must be the first message of this end, which always has credit.
+    /// Grants credit for a body before it begins, if the node's budget has room. Call it at most once.
+    pub(crate) fn expect_body(&self) {
+        let credit = lock(&self.0.shared.state).window.expect_body(&self.0.multiplexer.growth_budget);
+        if let Some(credit) = credit {
+            // If the connection is lost, a later read reports it.
+            let _ = self.0.queue(&Message::Credit(credit));
+        }
+    }
+
+    /// Sends [`Message::Continue`] without waiting. It must be the first message of this end that needs credit.
     pub(crate) fn send_continue(&self) -> Result<(), TunnelError> {
         lock(&self.0.shared.state).sent_bytes += Message::Continue.window_bytes() as u64;
         self.0.queue(&Message::Continue)

@@ -60,13 +60,18 @@ async fn listen() -> (TcpListener, SocketAddr) {
 }
 
 async fn http2_server(router: Router) -> Backend {
+    http2_server_with_window(router, None).await
+}
+
+async fn http2_server_with_window(router: Router, window_bytes: Option<u32>) -> Backend {
     let (listener, address) = listen().await;
     drop(tiebeam_world::spawn("test.server", async move {
         while let Ok((socket, _)) = listener.accept().await {
             socket.set_nodelay(true).unwrap();
             let router = router.clone();
             let service = hyper::service::service_fn(move |request: Request<Incoming>| router.clone().oneshot(request));
-            let builder = hyper::server::conn::http2::Builder::new(TokioExecutor::new());
+            let mut builder = hyper::server::conn::http2::Builder::new(TokioExecutor::new());
+            builder.initial_stream_window_size(window_bytes);
             drop(tiebeam_world::spawn("test.connection", builder.serve_connection(TokioIo::new(socket), service)));
         }
     }));
@@ -330,7 +335,39 @@ async fn open_streams_and_a_stalled_reader_hold_up_no_other_call() {
 
     assert_eq!(client.call(&1).await, Ok(1));
     assert_eq!(bytes(client.proxy(request("POST", "/", vec![0_u8; 4 << 20])).await).await.len(), 4 << 20);
-    assert!(produced.load(Ordering::Relaxed) < 1 << 20, "{produced:?}");
+    assert!(produced.load(Ordering::Relaxed) < 2 << 20, "{produced:?}");
+}
+
+async fn until_produced(produced: &AtomicUsize, bytes: usize) {
+    let reached = async {
+        while produced.load(Ordering::Relaxed) < bytes {
+            tiebeam_world::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    assert!(tiebeam_world::timeout(Duration::from_secs(20), reached).await.is_ok(), "{produced:?}");
+}
+
+/// Nobody reads the answer, so all credit was granted with the request.
+#[tokio::test]
+async fn mebibyte_of_an_answer_is_sent_without_a_further_round_trip() {
+    let produced = Arc::<AtomicUsize>::default();
+    let counter = Arc::clone(&produced);
+    let router = Router::new().fallback(move || std::future::ready(endless(Arc::clone(&counter))));
+    let pair = Pair::start(http2_server(router).await).await;
+    let _unread = pair.core.gateway.client(SERVICE).proxy(request("GET", "/", ())).await.unwrap();
+    until_produced(&produced, 1 << 20).await;
+}
+
+#[tokio::test]
+async fn mebibyte_of_an_upload_is_sent_without_a_further_round_trip() {
+    let router = Router::new().fallback(async |_unread: Body| std::future::pending::<()>().await);
+    let pair = Pair::start(http2_server_with_window(router, Some(1024)).await).await;
+    let client = pair.core.gateway.client(SERVICE);
+    let produced = Arc::<AtomicUsize>::default();
+    tokio::select! {
+        response = client.proxy(request("POST", "/", endless(Arc::clone(&produced)))) => panic!("{response:?}"),
+        () = until_produced(&produced, 1 << 20) => {}
+    }
 }
 
 #[tokio::test]
