@@ -16,7 +16,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
-use tiebeam_files::{FileStore, FilesError, Manifest, StoredArchive};
+use futures::{StreamExt as _, stream};
+use tiebeam_files::{FileStore, FilesError, Manifest, PARTS_IN_FLIGHT_MAX, StoredArchive};
 use tiebeam_world::{blocking_io, lock, now, sleep};
 
 use crate::disk::{create_readable_dir, remove_dir, write_private};
@@ -178,14 +179,20 @@ async fn download(instance: &Instance, root: &Path, sha256: &str) -> io::Result<
     save(root.join(MANIFEST_FILE), serde_json::to_vec(archive.manifest())?.into()).await?;
 
     let count = archive.manifest().parts().len();
-    for index in 0..count {
-        if cached.get(index) != Some(&true) {
-            instance.set_preparing(Some(format!("downloading its files: {}%", index * 10 / count * 10)));
-            let part = retry(|| store.read(&archive, index)).await?;
-            save(root.join(index.to_string()), part).await?;
-        }
+    let missing: Vec<usize> = (0..count).filter(|index| cached.get(*index) != Some(&true)).collect();
+    let intact = count - missing.len();
+    let downloads = stream::iter(missing).map(|index| download_part(&store, &archive, root, index));
+    let mut downloads = downloads.buffer_unordered(PARTS_IN_FLIGHT_MAX);
+    for saved in intact..count {
+        instance.set_preparing(Some(format!("downloading its files: {}%", saved * 10 / count * 10)));
+        downloads.next().await.transpose()?;
     }
     Ok(count)
+}
+
+async fn download_part(store: &FileStore, archive: &StoredArchive, root: &Path, index: usize) -> io::Result<()> {
+    let part = retry(|| store.read(archive, index)).await?;
+    save(root.join(index.to_string()), part).await
 }
 
 /// Returns for each part whether it is on the disk with the right hash; nothing if the manifest isn't.
@@ -202,10 +209,13 @@ async fn save(path: PathBuf, bytes: Bytes) -> io::Result<()> {
 }
 
 async fn retry<T, F: Future<Output = Result<T, FilesError>>>(request: impl Fn() -> F) -> io::Result<T> {
-    let began = now();
+    // The time counts from the first failure, since a part may wait long for its turn on a slow link.
+    let mut first_failure = None;
     loop {
-        match request().await {
-            Err(error @ FilesError::Unavailable(_)) if now().since(began) < RETRY_TIME_MAX => {
+        let result = request().await;
+        let failing_since = *first_failure.get_or_insert_with(now);
+        match result {
+            Err(error @ FilesError::Unavailable(_)) if now().since(failing_since) < RETRY_TIME_MAX => {
                 tracing::debug!(%error, "files can't be downloaded, retrying");
                 sleep(RETRY_PAUSE).await;
             }

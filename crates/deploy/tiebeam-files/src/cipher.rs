@@ -4,6 +4,9 @@ use ring::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
 use ring::rand::{SecureRandom as _, SystemRandom};
 use serde::{Deserialize, Serialize};
 
+/// What the encryption adds to a part.
+pub(crate) const TAG_BYTES: usize = 16;
+
 /// The key that encrypts the parts of one archive.
 ///
 /// The index of a part is its nonce. That is safe, because the manifest admits only one content for each index.
@@ -19,7 +22,7 @@ impl Cipher {
     }
 
     pub(crate) fn encrypt(&self, index: usize, part: &[u8]) -> Vec<u8> {
-        let mut bytes = Vec::with_capacity(part.len() + AES_256_GCM.tag_len());
+        let mut bytes = Vec::with_capacity(part.len() + TAG_BYTES);
         bytes.extend_from_slice(part);
         self.key().seal_in_place_append_tag(nonce(index), Aad::empty(), &mut bytes).expect("a part is below 64 GiB");
         bytes

@@ -9,6 +9,8 @@
 
 use std::collections::BTreeMap;
 use std::error::Error;
+use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -19,20 +21,32 @@ use tiebeam_topics::internal::{InternalTopic, Owner};
 use tiebeam_topics::settings::SettingChanges;
 use tiebeam_topics::{Cursor, Offset, ReadError, ReadOptions, Topics};
 
-use crate::cipher::Cipher;
-use crate::manifest::Manifest;
+use crate::cipher::{Cipher, TAG_BYTES};
+use crate::manifest::{Manifest, PART_BYTES_MAX};
+use crate::window::RequestWindow;
 
 const PREFIX: &str = "tiebeam/deployments/files/";
 
 /// A record that isn't committed within seconds is proposed again, which slows the cores down further. With this size,
-/// that doesn't happen on the slowest link that replicas support.
-const RECORD_BYTES: usize = 256 * 1024;
+/// that doesn't happen on the slowest link that replicas support. It is about 256 KiB.
+const RECORD_BYTES: usize = (PART_BYTES_MAX + TAG_BYTES).div_ceil(8);
+
+/// Has room for one full record only. A read fetches whole batches, so it would transfer a batch once for each record.
+const BATCH_BYTES: usize = RECORD_BYTES + 1024;
+
+/// The most records that a store reads at a time, and the most that it writes.
+const RECORDS_IN_FLIGHT_MAX: usize = 16;
+
+/// A record that takes longer shrinks the window, long before the timeouts of topics.
+const RECORD_TARGET_TIME: Duration = Duration::from_secs(1);
 
 /// The archives of a cluster, on any node. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct FileStore {
     kv: Kv,
     topics: Topics,
+    reads: Arc<RequestWindow>,
+    writes: Arc<RequestWindow>,
 }
 
 /// An archive whose upload has at least begun.
@@ -77,7 +91,8 @@ impl FileStore {
     /// Makes the store of a node. It may be written from cluster version 4 on.
     #[must_use]
     pub fn new(kv: &Kv, topics: &Topics) -> Self {
-        Self { kv: kv.clone(), topics: topics.acting_for(Owner::Deployments) }
+        let window = || Arc::new(RequestWindow::new(RECORDS_IN_FLIGHT_MAX, RECORD_TARGET_TIME));
+        Self { kv: kv.clone(), topics: topics.acting_for(Owner::Deployments), reads: window(), writes: window() }
     }
 
     /// Begins or continues an upload, and returns the indexes of the parts that are still missing.
@@ -95,7 +110,8 @@ impl FileStore {
         if self.topics.find_latest(&archive.head.topic).await.is_err() {
             let name = archive.head.topic.clone();
             let topic = NewTopic { name, partitions: 1, replicas: None, retention: Retention::default() };
-            self.topics.admin().create_internal(topic, SettingChanges::new()).await.map_err(unavailable)?;
+            let settings = SettingChanges::new().set("max.message.bytes", BATCH_BYTES);
+            self.topics.admin().create_internal(topic, settings).await.map_err(unavailable)?;
         }
 
         if self.has_lost_parts(&archive).await? {
@@ -115,11 +131,10 @@ impl FileStore {
         if offsets.contains_key(&index) {
             return Ok(());
         }
-        let mut written = Vec::new();
-        for value in encrypted.chunks(RECORD_BYTES) {
-            let position = self.topics.publish(&topic, Record::new(value.to_vec())).await.map_err(unavailable)?;
-            written.push(position.offset);
-        }
+
+        let writes = split(encrypted.into()).into_iter().map(|record| self.write_record(&topic, record)).collect();
+        let written = self.writes.run_all(writes).await?;
+
         let put = Op::put(format!("{}{index}", pair.key), serde_json::to_vec(&written).map_err(unavailable)?);
         if commit(&self.kv, &unless_deleted(&pair, put)).await? { Ok(()) } else { Err(missing(sha256)) }
     }
@@ -146,17 +161,10 @@ impl FileStore {
     /// Reads a part, and checks it against the manifest.
     pub async fn read(&self, archive: &StoredArchive, index: usize) -> Result<Bytes, FilesError> {
         let lost = || missing(&archive.manifest().sha256());
-        let options = ReadOptions { records_max: 1, bytes_max: RECORD_BYTES, ..ReadOptions::default() };
-        let mut encrypted = Vec::new();
-        for offset in archive.offsets.get(&index).ok_or_else(lost)? {
-            let cursor = Cursor(BTreeMap::from([(0, *offset)]));
-            let mut page = match self.topics.read(&archive.head.topic, &cursor, &options).await {
-                Err(ReadError::Topic(TopicError::NotFound(_))) => return Err(lost()),
-                page => page.map_err(unavailable)?,
-            };
-            let value = page.records.pop().and_then(|(_, record)| record.value).ok_or_else(lost)?;
-            encrypted.extend_from_slice(&value);
-        }
+        let offsets = archive.offsets.get(&index).ok_or_else(lost)?;
+        let reads = offsets.iter().map(|offset| self.read_record(archive, *offset)).collect();
+        let encrypted = self.reads.run_all(reads).await?.concat();
+
         let key = archive.head.key.clone();
         let manifest = archive.manifest().clone();
         let decrypt = move || key.decrypt(index, encrypted).filter(|part| manifest.has_part(index, part));
@@ -188,9 +196,25 @@ impl FileStore {
         Ok(())
     }
 
+    async fn write_record(&self, topic: &str, record: Record) -> Result<Offset, FilesError> {
+        let position = self.topics.publish(topic, record).await.map_err(unavailable)?;
+        Ok(position.offset)
+    }
+
+    async fn read_record(&self, archive: &StoredArchive, offset: Offset) -> Result<Bytes, FilesError> {
+        let lost = || missing(&archive.manifest().sha256());
+        let options = ReadOptions { records_max: 1, bytes_max: RECORD_BYTES, ..ReadOptions::default() };
+        let cursor = Cursor(BTreeMap::from([(0, offset)]));
+        let mut page = match self.topics.read(&archive.head.topic, &cursor, &options).await {
+            Err(ReadError::Topic(TopicError::NotFound(_))) => return Err(lost()),
+            page => page.map_err(unavailable)?,
+        };
+        page.records.pop().and_then(|(_, record)| record.value).ok_or_else(lost)
+    }
+
     /// A recovery from a lost majority may keep the keys, but not the records.
     async fn has_lost_parts(&self, archive: &StoredArchive) -> Result<bool, FilesError> {
-        let Some((index, _)) = archive.offsets.iter().max_by_key(|(_, offsets)| offsets.last().copied()) else {
+        let Some((index, _)) = archive.offsets.iter().max_by_key(|(_, offsets)| offsets.iter().max().copied()) else {
             return Ok(false);
         };
         match self.read(archive, *index).await {
@@ -217,6 +241,10 @@ impl StoredArchive {
     fn missing(&self) -> Vec<usize> {
         (0..self.manifest().parts().len()).filter(|index| !self.offsets.contains_key(index)).collect()
     }
+}
+
+fn split(encrypted: Bytes) -> Vec<Record> {
+    encrypted.chunks(RECORD_BYTES).map(|value| Record::new(encrypted.slice_ref(value))).collect()
 }
 
 fn key(sha256: &str) -> Result<String, FilesError> {
@@ -272,7 +300,21 @@ fn unavailable(error: impl Into<Box<dyn Error + Send + Sync>>) -> FilesError {
 
 #[cfg(test)]
 mod tests {
+    use tiebeam_topics::batch::{BatchBuilder, PushError};
+
     use super::*;
+
+    #[test]
+    fn each_record_of_a_full_part_fills_a_batch() {
+        let encrypted = Cipher::generate().unwrap().encrypt(0, &vec![0; PART_BYTES_MAX]);
+        let records = split(encrypted.into());
+        assert_eq!(records.len(), 8);
+        for record in records {
+            let mut batch = BatchBuilder::large(BATCH_BYTES, 100);
+            assert_eq!(batch.push(&record), Ok(()));
+            assert_eq!(batch.push(&record), Err(PushError::Full));
+        }
+    }
 
     #[test]
     fn keys_are_golden() {
