@@ -3,6 +3,7 @@
 use std::fs::File;
 use std::io::{Read as _, Seek as _, SeekFrom};
 use std::path::Path;
+use std::sync::{Mutex, OnceLock};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
@@ -10,14 +11,18 @@ use bytes::Bytes;
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 use tiebeam_admin_client::ErrorKind::{self, NoAnswer, RateLimited, Unavailable, Unreachable};
 use tiebeam_api::operations::{PrepareFiles, StoreFilesPart, StoreModule};
-use tiebeam_files::{Excludes, Manifest, PART_BYTES_MAX};
+use tiebeam_files::{Excludes, Manifest, PART_BYTES_MAX, PARTS_IN_FLIGHT_MAX, RequestWindow};
+use tiebeam_world::lock;
 
 use crate::deploy::wait::pause;
-use crate::http::Node;
+use crate::http::{Node, runtime};
 use crate::output::warn;
 
 /// The seconds between the attempts of a request. Together they outlast an election or the restart of a node.
 const RETRY_PAUSES_S: [u64; 5] = [1, 2, 4, 8, 16];
+
+/// A part that takes longer reduces the parts in flight, long before the timeout of a request.
+const PART_TARGET_TIME: Duration = Duration::from_secs(5);
 
 /// The failures after which the first request is repeated. A wrong address is reported at once.
 const BUSY: &[ErrorKind] = &[Unavailable, RateLimited];
@@ -57,25 +62,54 @@ impl Archive {
     }
 
     /// Sends the parts that the cluster lacks, so the same command continues an interrupted upload.
-    fn send(mut self, node: &Node) -> Result<()> {
+    fn send(self, node: &Node) -> Result<()> {
         let request = PrepareFiles::new(self.manifest.parts().to_vec());
         let upload = retry(BUSY, || node.try_send(request.clone()), back_off)?;
         let style = ProgressStyle::with_template("uploading {bar:30} {percent}%, {eta} left")?;
         let bar = ProgressBar::new(upload.missing.len() as u64).with_style(style).with_finish(ProgressFinish::AndClear);
-        for index in upload.missing {
-            let mut part = Vec::with_capacity(PART_BYTES_MAX);
-            self.file.seek(SeekFrom::Start(u64::from(index) * PART_BYTES_MAX as u64))?;
-            (&self.file).take(PART_BYTES_MAX as u64).read_to_end(&mut part)?;
-            let request = StoreFilesPart::new(&upload.sha256, index, Bytes::from(part));
+
+        let file = Mutex::new(self.file);
+        send_parts(&upload.missing, &|index| {
+            let part = read_part(&mut lock(&file), index)?;
+            let request = StoreFilesPart::new(&upload.sha256, index, part);
             retry(
                 BUSY_OR_DOWN,
                 || node.try_send(request.clone()),
                 |error, time| bar.suspend(|| back_off(error, time)),
             )?;
             bar.inc(1);
-        }
-        Ok(())
+            Ok(())
+        })
     }
+}
+
+fn read_part(file: &mut File, index: u32) -> Result<Bytes> {
+    let mut part = Vec::with_capacity(PART_BYTES_MAX);
+    file.seek(SeekFrom::Start(u64::from(index) * PART_BYTES_MAX as u64))?;
+    file.take(PART_BYTES_MAX as u64).read_to_end(&mut part)?;
+    Ok(part.into())
+}
+
+/// Sends several parts at a time, each in a thread. After the first failure, no further part begins.
+fn send_parts(indexes: &[u32], send: &(dyn Fn(u32) -> Result<()> + Sync)) -> Result<()> {
+    let runtime = runtime()?;
+    let window = RequestWindow::new(PARTS_IN_FLIGHT_MAX, PART_TARGET_TIME);
+    let first_error = OnceLock::new();
+
+    std::thread::scope(|scope| {
+        for index in indexes {
+            let slot = runtime.block_on(window.acquire());
+            if first_error.get().is_some() {
+                break;
+            }
+            scope.spawn(|| match send(*index) {
+                Ok(()) => slot.succeed(),
+                Err(error) => drop(first_error.set(error)),
+            });
+        }
+    });
+
+    first_error.into_inner().map_or(Ok(()), Err)
 }
 
 /// Repeats a request after `transient` failures. That is safe, because the cluster stores uploads by their hashes.
@@ -112,6 +146,27 @@ mod tests {
         };
         let result = retry(transient, send, |_, time| waited += time.as_secs());
         (result.is_ok(), waited)
+    }
+
+    #[test]
+    fn parts_after_the_first_are_sent_side_by_side() {
+        let (arrived, arrivals) = std::sync::mpsc::channel();
+        let arrivals = Mutex::new(arrivals);
+        let send = |index| match index {
+            1 => Ok(lock(&arrivals).recv_timeout(Duration::from_secs(30))?),
+            2 => Ok(arrived.send(())?),
+            _ => Ok(()),
+        };
+        send_parts(&[0, 1, 2], &send).unwrap();
+    }
+
+    #[test]
+    fn failed_part_ends_the_upload() {
+        let error = send_parts(&[0, 1], &|index| {
+            assert_eq!(index, 0);
+            anyhow::bail!("refused")
+        });
+        assert_eq!(error.unwrap_err().to_string(), "refused");
     }
 
     #[test]
