@@ -30,6 +30,7 @@
 mod client;
 mod commit_limit;
 mod database;
+mod distance;
 mod engine;
 #[cfg(test)]
 mod golden;

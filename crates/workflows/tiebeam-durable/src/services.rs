@@ -9,11 +9,12 @@ use tiebeam_actor::Addr;
 use tiebeam_cluster::Cluster;
 use tiebeam_log::Group;
 use tiebeam_topics::producer::{OpenError, Producer};
-use tiebeam_wire::Instant;
+use tiebeam_wire::{Instant, NodeId};
 use tiebeam_workflow::{Partition, Workflows};
 
 use crate::client::DurableActors;
 use crate::commit_limit::CommitLimit;
+use crate::distance::{Distance, Distances};
 use crate::effects::{Destination, Publication};
 use crate::host::{Codes, DurableHost, hosts_of};
 use crate::job::Reply;
@@ -33,6 +34,7 @@ pub(crate) enum Topics {
 pub(crate) struct Shared {
     /// `None` in a test kit.
     pub(crate) cluster: Option<Cluster>,
+    pub(crate) distances: Distances,
     pub(crate) codes: Codes,
     pub(crate) client: DurableActors,
     pub(crate) workflows: Workflows,
@@ -68,6 +70,7 @@ impl Shared {
     pub(crate) fn new(codes: Codes, client: DurableActors, workflows: Workflows, topics: Topics) -> Self {
         Self {
             cluster: None,
+            distances: Distances::default(),
             codes,
             client,
             workflows,
@@ -83,6 +86,10 @@ impl Shared {
 
     pub(crate) fn hosts_of(&self, kind: &str) -> Vec<Addr<DurableHost>> {
         self.cluster.as_ref().map(|cluster| hosts_of(cluster, kind)).unwrap_or_default()
+    }
+
+    pub(crate) fn distance_of(&self, node: NodeId) -> Distance {
+        self.cluster.as_ref().map_or(Distance::ThisNode, |cluster| self.distances.of(cluster, node))
     }
 }
 

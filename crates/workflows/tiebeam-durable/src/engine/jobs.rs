@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use tiebeam_actor::{Addr, Pid};
-use tiebeam_wire::checksum::crc32c;
 
 use super::requests::Ticket;
 use super::{BATCH_BYTES, Engine, ROUND_MAX};
 use crate::database::{Stored, missed_ticks, page};
+use crate::distance::{self, Candidate};
 use crate::effects::ActorId;
 use crate::host::{DurableHost, RunJobs};
 use crate::job::{Input, JOB_BYTES, Job, Mismatch, Origin, Outcome, Page, Reply, RowSource, Snapshot};
@@ -174,7 +174,7 @@ impl Engine {
         }
     }
 
-    /// Chooses this node if it has the code, and else spreads the actors over the hosts.
+    /// Chooses this node if it has the code, and else the nearest host that the work hasn't tried.
     fn place(&self, actor: &ActorId) -> Option<Placement> {
         let tried = &self.active[actor].attempt.tried;
         let has_code = self.shared.codes.get(&actor.kind).is_some();
@@ -183,9 +183,15 @@ impl Engine {
         }
         let mut hosts = self.shared.hosts_of(&actor.kind);
         hosts.retain(|host| !(tried.contains(&Some(host.pid())) || has_code && host.is_local()));
-        // The low bits are alike within a partition.
-        let at = ((crc32c(actor.key.as_bytes()) >> 16) as usize).checked_rem(hosts.len())?;
-        Some(Placement::Host(hosts.swap_remove(at)))
+
+        let candidates: Vec<Candidate> = hosts.iter().map(|host| self.candidate(host.pid())).collect();
+        let chosen = distance::choose(&candidates, &actor.key)?;
+        Some(Placement::Host(hosts.swap_remove(chosen)))
+    }
+
+    fn candidate(&self, host: Pid) -> Candidate {
+        let is_full = self.busy_hosts.get(&host).is_some_and(|busy| busy.requests >= REMOTE_MAX);
+        Candidate { distance: self.shared.distance_of(host.node), is_full }
     }
 
     fn run_here(&mut self, job: Job, started: Started) {
