@@ -35,6 +35,7 @@ MUTATIONS = [
     ("grant-twice", "a singleton's lease is granted to two nodes", "tiebeam-cluster", "resource_has_one_holder_at_a_time_and_its_fences_grow"),
     ("lose-monitor", "an actor's end isn't reported to those who monitor it", "tiebeam-actor", "several_monitors_of_a_pair_fire_each_once"),
     ("start-twice", "a workflow is started again under the same id", "tiebeam-workflow", "outcome_is_exact_although_leaders_die"),
+    ("drop-open-proposal", "one of several entries of workflows in flight is dropped", "tiebeam-workflow", "each_of_several_entries_in_flight_is_stored_once"),
     ("sleep-on-report", "a workflow falls asleep with a worker's report unread", "tiebeam-sim", "whole_nodes_keep_their_records_and_end_their_workflows"),
     ("ignore-epoch", "a recovered partition gives a producer's id out again", "tiebeam-sim", "chain_keeps_what_an_edge_publishes_after_a_recovery"),
     ("skip-silently", "retention overtakes a reader, and nobody is told", "tiebeam-sim", "chain_reports_the_items_that_are_deleted_unread"),

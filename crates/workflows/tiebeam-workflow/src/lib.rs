@@ -60,6 +60,8 @@ pub mod typed;
 mod waiting;
 mod waiting_parents;
 mod wf;
+mod window;
+mod worker_load;
 
 pub use child::ChildWorkflow;
 #[doc(hidden)]
@@ -120,6 +122,10 @@ pub use tiebeam_resilience::Backoff;
 #[doc(hidden)]
 pub use waiting::{WaitCause, Waiting};
 pub use wf::{Step, StepCall, TypedStep, Undo, Wf};
+#[doc(hidden)]
+pub use window::{ProposalSize, ProposalWindow};
+#[doc(hidden)]
+pub use worker_load::WorkerLoad;
 
 #[doc(hidden)]
 pub use deprecated::root::*;

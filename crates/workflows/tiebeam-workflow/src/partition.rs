@@ -34,6 +34,7 @@ mod memory_limits;
 mod open_tasks;
 mod operations;
 mod overload;
+mod own_entries;
 mod peek_keys;
 mod received;
 mod restoration;
@@ -66,6 +67,7 @@ pub(crate) use self::journal::{Journal, JournalSize};
 use self::open_tasks::OpenTasks;
 pub use self::open_tasks::TaskBacklog;
 use self::overload::OverloadCheck;
+use self::own_entries::OwnEntries;
 pub(crate) use self::received::Received;
 use self::restoration::Restoration;
 pub(crate) use self::restoration::{RestoreCommand, RestoreReply, RestoreStep};
@@ -120,6 +122,7 @@ pub struct Partition {
     /// The backup that is reading the partition, if any.
     export: ExportSlot,
     overload: OverloadCheck,
+    own_entries: OwnEntries,
     /// Tells queries why the engine of this node keeps a queued instance waiting.
     pub(crate) engine: EngineSlot,
 }

@@ -1,38 +1,32 @@
 //! Combines the commands of many instances into few log entries.
 //!
 //! The leader of a partition has one [`Proposer`] for each term. Instances and clients put their operations into its
-//! queue. One task takes all that wait, commits them as one entry, and gives each caller its own reply. An
-//! [`Operation`] is a [`Command`], or one of the requests that later cluster versions have added.
+//! queue. One task takes all that wait, appends them as one entry, and gives each caller its own reply. Several entries
+//! may be in flight. An [`Operation`] is a [`Command`], or one of the requests that later cluster versions have added.
 
-use std::collections::VecDeque;
-use std::pin::pin;
+#[cfg(test)]
+mod ordered_tests;
+mod writer;
+
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::future::{BoxFuture, Either, select};
+use futures::future::BoxFuture;
 use futures::{FutureExt, TryFutureExt};
 use tiebeam_log::BatchedReply;
-use tiebeam_resilience::Backoff;
-use tiebeam_wire::{ClusterVersion, Instant};
+use tiebeam_wire::Instant;
 use tiebeam_world::lock;
 use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{mpsc, oneshot};
 
+use self::writer::Writer;
 use crate::command::{Command, Reply};
-use crate::limits::{BATCH_BYTES_MAX, BATCH_COMMANDS_MAX};
 use crate::operation::Operation;
-use crate::partition::Partition;
 use crate::replica::Replica;
 
 /// The maximum number of waiting commands. [`Proposer::propose`] waits until there is room.
 const QUEUE_MAX: usize = 4_096;
-
-/// Pauses before a command is proposed again.
-const RETRY: Backoff = Backoff { first: Duration::from_millis(20), max: Duration::from_secs(1) };
-
-/// How often the proposer looks whether a backup still holds the partition.
-const HOLD_PAUSE: Duration = Duration::from_millis(2);
 
 /// How long an entry may take until the commands of clients no longer wait behind it. The log then tells them at once
 /// that the disk is full or the majority is lost, and their attempts don't pile up here.
@@ -52,13 +46,6 @@ struct Queued {
     reply_to: ReplySender,
 }
 
-/// The operations of one entry, and their callers in the same order.
-#[derive(Default)]
-struct Batch {
-    operations: Vec<Operation>,
-    callers: Vec<ReplySender>,
-}
-
 /// A handle to the proposing task of one term. Cheap to clone.
 #[derive(Clone, Debug)]
 pub(crate) struct Proposer {
@@ -66,7 +53,7 @@ pub(crate) struct Proposer {
     committing_since: CommittingSince,
 }
 
-/// When the entry in flight was first proposed, if there is one.
+/// When the oldest entry in flight was first proposed, if there is one.
 type CommittingSince = Arc<Mutex<Option<Instant>>>;
 
 impl Proposer {
@@ -74,8 +61,9 @@ impl Proposer {
     pub(crate) fn new<R: Replica>(replica: R, term: u64) -> (Self, impl Future<Output = ()> + Send) {
         let (queue, queued) = mpsc::channel(QUEUE_MAX);
         let committing_since = CommittingSince::default();
-        let work = run_proposer(replica, term, queued, Arc::clone(&committing_since));
-        (Self { queue, committing_since }, work)
+        let proposer = Self { queue, committing_since: Arc::clone(&committing_since) };
+        let work = async move { Writer::new(&replica, term, committing_since).run(queued).await };
+        (proposer, work)
     }
 
     /// Commits `command` together with the other waiting commands, and returns the answer to it. It may be committed
@@ -136,157 +124,16 @@ impl Proposer {
     }
 }
 
-/// Writes one entry at a time. Meanwhile the next entry collects commands. That needs no timer, adds no delay under low
-/// load, and makes entries larger when the disk is slow.
-///
-/// After an entry, the instances with commands in it run first, because most of them propose their next command
-/// immediately. So concurrent instances share entries instead of alternating.
-async fn run_proposer<R: Replica>(
-    replica: R,
-    term: u64,
-    mut queued: mpsc::Receiver<Queued>,
-    committing_since: CommittingSince,
-) {
-    let mut pending: VecDeque<Queued> = VecDeque::new();
-    loop {
-        if pending.is_empty() {
-            let Some(first) = queued.recv().await else { return };
-            pending.push_back(first);
-        }
-        while pending.len() < BATCH_COMMANDS_MAX
-            && let Ok(next) = queued.try_recv()
-        {
-            pending.push_back(next);
-        }
-
-        // A caller that has given up may have repeated its command, or reported a failure long ago.
-        pending.retain(|waiting| !waiting.reply_to.is_closed());
-        if pending.is_empty() {
-            continue;
-        }
-
-        let Batch { operations, callers } = take_batch(&mut pending);
-        // This comes after the batch is complete, so that a backup has nothing that was decided during its hold.
-        while replica.read(Partition::is_held) {
-            tiebeam_world::sleep(HOLD_PAUSE).await;
-        }
-
-        *lock(&committing_since) = Some(tiebeam_world::now());
-        let outcome = commit(&replica, term, operations).await;
-        *lock(&committing_since) = None;
-
-        answer(callers, outcome);
-        tokio::task::yield_now().await;
-    }
-}
-
-/// Gives each caller its reply. A caller that has stopped waiting needs none.
-fn answer(callers: Vec<ReplySender>, outcome: Result<Vec<Reply>, OutcomeUnknown>) {
-    match outcome {
-        Ok(replies) => {
-            for (caller, reply) in callers.into_iter().zip(replies) {
-                drop(caller.send(Ok(reply)));
-            }
-        }
-        Err(error) => {
-            tracing::debug!(commands = callers.len(), %error, "outcome of an entry is unknown");
-            for caller in callers {
-                drop(caller.send(Err(error.clone())));
-            }
-        }
-    }
-}
-
-/// Proposes `command` until there is a reply or `term` is over.
-///
-/// A failed proposal doesn't mean that leadership is lost: the log may temporarily have no quorum or no disk space. If
-/// instances were stopped for that, their running steps would be repeated with all effects. The partition recognises a
-/// command that was committed before.
-async fn propose_until_deposed<R: Replica>(replica: &R, term: u64, command: Bytes) -> Result<Bytes, OutcomeUnknown> {
-    let mut attempt = 0;
-    loop {
-        let error = match replica.propose(command.clone()).await {
-            Ok(reply) => return Ok(reply),
-            Err(error) => error,
-        };
-        tracing::debug!(
-            term,
-            attempt,
-            lost = %error,
-            "command not committed, proposing it again unless the term is over"
-        );
-
-        let pause = tiebeam_world::sleep(RETRY.delay(attempt, tiebeam_world::random()));
-        if let Either::Left(_) = select(pin!(replica.wait_until_deposed(term)), pin!(pause)).await {
-            return Err(error);
-        }
-        attempt = attempt.saturating_add(1);
-    }
-}
-
-/// Takes the commands that fit into one entry from the front, at least one.
-fn take_batch(pending: &mut VecDeque<Queued>) -> Batch {
-    let mut batch = Batch::default();
-    let mut bytes = 0;
-    while let Some(next) = pending.front() {
-        bytes += next.operation.approximate_bytes();
-        if !batch.operations.is_empty() && bytes > BATCH_BYTES_MAX {
-            break;
-        }
-
-        let Some(Queued { operation, reply_to }) = pending.pop_front() else { break };
-        batch.operations.push(operation);
-        batch.callers.push(reply_to);
-    }
-    batch
-}
-
-/// Encodes the commands of an entry as earlier releases do, unless one is newer or the partition is to be upgraded.
-fn encode<R: Replica>(replica: &R, operations: Vec<Operation>) -> Bytes {
-    // The first entry in the format of a cluster version upgrades the partition, on all replicas at the same index.
-    if replica.cluster_version() >= ClusterVersion::V4 && !replica.read(Partition::has_version_4) {
-        return Operation::encode_for_version_4(&operations);
-    }
-    let upgrades = replica.cluster_version() >= ClusterVersion::V3 && !replica.read(Partition::is_stored);
-    if upgrades || operations.iter().any(|operation| !matches!(operation, Operation::Command(_))) {
-        return Operation::encode_all(&operations);
-    }
-
-    let commands = operations.into_iter().filter_map(|operation| match operation {
-        Operation::Command(command) => Some(command),
-        _ => None,
-    });
-    match <[Command; 1]>::try_from(commands.collect::<Vec<_>>()) {
-        Ok([only]) => only.encode(),
-        Err(commands) => Command::Batch(commands).encode(),
-    }
-}
-
-/// Commits `operations` as one entry, and returns one reply for each.
-async fn commit<R: Replica>(replica: &R, term: u64, operations: Vec<Operation>) -> Result<Vec<Reply>, OutcomeUnknown> {
-    let count = operations.len();
-    let reply = propose_until_deposed(replica, term, encode(replica, operations)).await?;
-
-    let reply = Reply::decode(&reply).map_err(|e| OutcomeUnknown(format!("reply can't be decoded: {e}")))?;
-    let replies = match reply {
-        Reply::Batch(replies) => replies,
-        // A single command has a plain reply, and so has a batch that is refused as a whole.
-        reply => vec![reply; count],
-    };
-    if replies.len() != count {
-        return Err(OutcomeUnknown(format!("batch of {count} commands got {} replies", replies.len())));
-    }
-    Ok(replies)
-}
-
 #[cfg(test)]
 mod tests {
     use std::future::pending;
 
     use tiebeam_log::StateMachine;
+    use tiebeam_wire::ClusterVersion;
     use tiebeam_world::ClusterClock;
 
     use super::*;
+    use crate::partition::Partition;
 
     /// Fails if a client's start gets an entry of its own, or another reply than it would get from that entry.
     #[tokio::test]

@@ -3,12 +3,17 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
+use futures::{FutureExt, TryFutureExt};
 use tiebeam_log::{BatchingGuard, Group, Term};
 use tiebeam_wire::{ClusterVersion, GroupId};
 use tiebeam_world::ClusterClock;
 
 use crate::partition::Partition;
 use crate::proposer::{OutcomeUnknown, Proposer};
+
+/// The outcome of a command that is in the log. After an error it may or may not be committed.
+pub(crate) type PendingReply<'a> = BoxFuture<'a, Result<Bytes, OutcomeUnknown>>;
 
 /// This node's replica of a partition. Cheap to clone.
 pub(crate) trait Replica: Clone + Send + Sync + 'static {
@@ -25,6 +30,12 @@ pub(crate) trait Replica: Clone + Send + Sync + 'static {
 
     /// Commits a command. After an error it may or may not be committed.
     fn propose(&self, command: Bytes) -> impl Future<Output = Result<Bytes, OutcomeUnknown>> + Send;
+
+    /// Appends a command after the earlier ones of `term`, without waiting for its commit. After `None` the caller must
+    /// [propose](Replica::propose) it, and it may be committed twice. A log without delays needs only that way.
+    fn append(&self, _command: Bytes, _term: u64) -> impl Future<Output = Option<PendingReply<'_>>> + Send {
+        std::future::ready(None)
+    }
 
     /// Reads the applied state.
     fn read<T>(&self, read: impl FnOnce(&Partition) -> T) -> T;
@@ -57,6 +68,11 @@ impl Replica for Group<Partition> {
 
     async fn propose(&self, command: Bytes) -> Result<Bytes, OutcomeUnknown> {
         Self::propose(self, command).await.map_err(|e| OutcomeUnknown(e.to_string()))
+    }
+
+    async fn append(&self, command: Bytes, term: u64) -> Option<PendingReply<'_>> {
+        let appended = Partition::append_own(self, command, Term(term)).await?;
+        Some(appended.reply.map_err(|error| OutcomeUnknown(error.to_string())).boxed())
     }
 
     fn read<T>(&self, read: impl FnOnce(&Partition) -> T) -> T {

@@ -42,6 +42,10 @@ impl StateMachine for Partition {
     }
 
     fn admit(&self, command: &Bytes, version: ClusterVersion) -> Result<(), Bytes> {
+        if self.own_entries.contains(command) {
+            return Ok(());
+        }
+
         if version < ClusterVersion::V3 {
             let decoded = Command::decode(command).map_err(undecodable)?;
             // The leader encodes commands again when it batches them, so their content counts as well as their version.

@@ -14,6 +14,7 @@ mod failures;
 mod full_journals;
 mod ids;
 mod late_parents;
+mod open_proposals;
 mod races;
 mod takeover;
 mod testkit;

@@ -15,7 +15,7 @@ use crate::event::Event;
 use crate::operation::Operation;
 use crate::partition::Partition;
 use crate::proposer::{OutcomeUnknown, Proposer};
-use crate::replica::Replica;
+use crate::replica::{PendingReply, Replica};
 
 /// The outcome of a proposal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -195,9 +195,14 @@ impl Replica for MemoryLog {
     type BatchingGuard = ();
 
     async fn propose(&self, command: Bytes) -> Result<Bytes, OutcomeUnknown> {
+        let appended = self.append(command, 0).await;
+        appended.ok_or_else(|| OutcomeUnknown("not the leader, or failed before commit".to_owned()))?.await
+    }
+
+    async fn append(&self, command: Bytes, _: u64) -> Option<PendingReply<'_>> {
         tiebeam_world::sleep(Duration::from_millis(1)).await;
         if self.leads.borrow().is_none() {
-            return Err(OutcomeUnknown("not the leader".to_owned()));
+            return None;
         }
         let outcome = {
             let mut log = self.log();
@@ -206,14 +211,17 @@ impl Replica for MemoryLog {
             (log.outcomes)(number)
         };
         if outcome == ProposalOutcome::FailedBefore {
-            return Err(OutcomeUnknown("failed before commit".to_owned()));
+            return None;
         }
         let reply = self.apply(&command);
-        tiebeam_world::sleep(Duration::from_millis(1)).await;
-        if outcome == ProposalOutcome::FailedAfter {
-            return Err(OutcomeUnknown("failed after commit".to_owned()));
-        }
-        Ok(reply)
+        let answered_at = tiebeam_world::now() + Duration::from_millis(1);
+        Some(Box::pin(async move {
+            tiebeam_world::sleep_until(answered_at).await;
+            if outcome == ProposalOutcome::FailedAfter {
+                return Err(OutcomeUnknown("failed after commit".to_owned()));
+            }
+            Ok(reply)
+        }))
     }
 
     fn read<T>(&self, read: impl FnOnce(&Partition) -> T) -> T {
