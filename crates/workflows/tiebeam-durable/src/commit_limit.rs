@@ -4,39 +4,24 @@
 //! short of that time, but larger batches do, and a batch grows while it waits for a permit.
 
 use std::pin::pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use tiebeam_wire::Instant;
-use tiebeam_world::lock;
-use tokio::runtime::{Handle, RuntimeFlavor};
+use tiebeam_workflow::WorkerLoad;
+use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// Workers are saturated if they were busy for at least this share of the time between two samples.
-const BUSY_SHARE_MIN: f64 = 0.7;
-
-/// The minimum time between samples. They are taken only while no permit is free.
-const SAMPLE_TIME: Duration = Duration::from_millis(100);
-
-/// The longest time for which a batch waits for a permit, and for which its commit holds one.
+/// The longest time for which a batch waits for a permit, and for which a part of its commit holds one.
 const WAIT_MAX: Duration = Duration::from_millis(25);
 
 /// The permits of a node: one for each worker.
 pub(crate) struct CommitLimit {
     permits: Arc<Semaphore>,
-    /// Returns how long the workers have been busy so far, on average.
-    busy_time: Box<dyn Fn() -> Duration + Send + Sync>,
-    sample: Mutex<Sample>,
+    load: WorkerLoad,
     waits: AtomicU64,
-}
-
-struct Sample {
-    at: Instant,
-    busy_time: Duration,
-    is_saturated: bool,
 }
 
 /// When a commit may begin.
@@ -52,38 +37,32 @@ impl Permit {
     /// For a commit that doesn't count towards the limit.
     pub(crate) const EXEMPT: Self = Self(None);
 
-    /// Awaits `commit`. If that stalls, for example without a majority, the permit is released before its end.
-    pub(crate) async fn hold_during<F: Future>(self, commit: F) -> F::Output {
-        let mut commit = pin!(commit);
-        if let Some(_permit) = self.0
-            && let Ok(output) = tiebeam_world::timeout(WAIT_MAX, &mut commit).await
+    /// Awaits a part of a commit. If that stalls, for example without a majority, the permit is released early.
+    pub(crate) async fn hold_during<F: Future>(&mut self, part: F) -> F::Output {
+        let mut part = pin!(part);
+        if self.0.is_some()
+            && let Ok(output) = tiebeam_world::timeout(WAIT_MAX, &mut part).await
         {
             return output;
         }
-        commit.await
+        self.0 = None;
+        part.await
     }
 }
 
 impl CommitLimit {
-    /// Makes the limit for the workers of the current runtime. A current-thread runtime never counts as saturated,
-    /// because simulations use it, and must not depend on real time.
+    /// Makes the limit for the workers of the current runtime.
     pub(crate) fn of_runtime() -> Self {
-        let runtime = Handle::current();
-        if runtime.runtime_flavor() == RuntimeFlavor::CurrentThread {
-            return Self::new(1, || Duration::ZERO);
-        }
-        let metrics = runtime.metrics();
-        Self::new(metrics.num_workers(), move || tiebeam_world::busy_time(&metrics))
+        Self::new(Handle::current().metrics().num_workers(), WorkerLoad::of_runtime())
     }
 
-    fn new(workers: usize, busy_time: impl Fn() -> Duration + Send + Sync + 'static) -> Self {
-        let sample = Mutex::new(Sample { at: tiebeam_world::now(), busy_time: busy_time(), is_saturated: false });
-        Self { permits: Arc::new(Semaphore::new(workers)), busy_time: Box::new(busy_time), sample, waits: 0.into() }
+    fn new(workers: usize, load: WorkerLoad) -> Self {
+        Self { permits: Arc::new(Semaphore::new(workers)), load, waits: 0.into() }
     }
 
     pub(crate) fn admit(&self) -> Admission {
         let permit = Arc::clone(&self.permits).try_acquire_owned().ok();
-        if permit.is_some() || !self.is_saturated() {
+        if permit.is_some() || !self.load.is_saturated() {
             return Admission::Now(Permit(permit));
         }
         self.waits.fetch_add(1, Ordering::Relaxed);
@@ -95,23 +74,17 @@ impl CommitLimit {
     pub(crate) fn waits(&self) -> u64 {
         self.waits.load(Ordering::Relaxed)
     }
-
-    fn is_saturated(&self) -> bool {
-        let mut sample = lock(&self.sample);
-        let now = tiebeam_world::now();
-        let elapsed = now.since(sample.at);
-        if elapsed >= SAMPLE_TIME {
-            let busy_time = (self.busy_time)();
-            let is_saturated = busy_time.saturating_sub(sample.busy_time) >= elapsed.mul_f64(BUSY_SHARE_MIN);
-            *sample = Sample { at: now, busy_time, is_saturated };
-        }
-        sample.is_saturated
-    }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Mutex;
+
+    use tiebeam_world::lock;
+
     use super::*;
+
+    const SAMPLE_TIME: Duration = WorkerLoad::SAMPLE_TIME;
 
     /// The limit for two workers, and the time for which those have been busy.
     struct Node(CommitLimit, Arc<Mutex<Duration>>);
@@ -120,7 +93,7 @@ mod tests {
         fn new() -> Self {
             let busy_time = Arc::<Mutex<Duration>>::default();
             let read = Arc::clone(&busy_time);
-            Self(CommitLimit::new(2, move || *lock(&read)), busy_time)
+            Self(CommitLimit::new(2, WorkerLoad::new(move || *lock(&read))), busy_time)
         }
 
         async fn work(&self, percent: u32) {
@@ -171,7 +144,8 @@ mod tests {
         node.work(100).await;
         let mut taken = node.take_all();
         assert!(tiebeam_world::timeout(2 * WAIT_MAX, node.wait()).await.is_ok());
-        let mut stalled = pin!(taken.pop().unwrap().hold_during(std::future::pending::<()>()));
+        let mut permit = taken.pop().unwrap();
+        let mut stalled = pin!(permit.hold_during(std::future::pending::<()>()));
         assert!(tiebeam_world::timeout(2 * WAIT_MAX, &mut stalled).await.is_err());
         assert_eq!(node.take_all().len(), 1);
     }

@@ -1,8 +1,9 @@
 //! Runs the actors of a partition while this node leads it.
 //!
-//! One task does all of it, in rounds: it takes requests and due work, runs jobs, and collects their changes. One batch
-//! is committed at a time, and meanwhile the next one grows. On a saturated node it may also wait for a permit. Any
+//! One task does all of it, in rounds: it takes requests and due work, runs jobs, and collects their changes. Several
+//! batches may be in flight, and meanwhile the next one grows. On a saturated node it may also wait for a permit. Any
 //! failure of a commit ends the run, and the next one begins with the committed rows, as after a change of the leader.
+//! Callers then repeat their open requests, and the recorded replies tell which of them have run.
 
 mod commit;
 mod fingerprint;
@@ -11,6 +12,8 @@ mod outcomes;
 mod requests;
 mod starts;
 mod status;
+#[cfg(test)]
+mod tests;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
@@ -19,18 +22,18 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::{BoxFuture, OptionFuture};
-use futures::stream::FuturesUnordered;
+use futures::stream::{FuturesOrdered, FuturesUnordered};
 use futures::{FutureExt, StreamExt};
 use tiebeam_actor::Pid;
 use tiebeam_cluster::{Cluster, WatchError};
 use tiebeam_log::{Group, Term};
 use tiebeam_wire::codec;
-use tiebeam_workflow::{Partition, Workflows};
+use tiebeam_workflow::{Partition, ProposalWindow, WorkerLoad, Workflows};
 use tiebeam_world::lock;
 use tokio::sync::{mpsc, oneshot, watch};
 use tracing::Instrument as _;
 
-use self::commit::{Answers, CommitError, CommitStep};
+use self::commit::{Answers, CommitError, CommitStep, OpenBatch};
 use self::jobs::{Activation, BusyHost, Returned};
 use self::requests::{Command, OpenRequests};
 use crate::client::DurableActors;
@@ -81,6 +84,8 @@ struct Engine {
     open_requests: OpenRequests,
     /// The answers that wait for the next batch.
     waiting: Answers,
+    /// The batches whose answers wait for their commit.
+    window: ProposalWindow<OpenBatch>,
     /// The number of calls that the last batch answered.
     last_calls: usize,
     /// The permit for which the next batch has waited.
@@ -197,6 +202,7 @@ impl Engine {
             busy_hosts: BTreeMap::new(),
             open_requests: OpenRequests::new(),
             waiting: Answers::default(),
+            window: ProposalWindow::new(WorkerLoad::of_runtime()),
             last_calls: 0,
             permit: None,
             senders: BTreeMap::new(),
@@ -218,7 +224,9 @@ impl Engine {
             Err(error) => return RunEnded::Hosts(error),
         };
 
-        let mut commit_step: Option<BoxFuture<'static, Result<CommitStep, CommitError>>> = None;
+        // One step runs at a time, which keeps the batches in order.
+        let mut commit_step = None;
+        let mut commits = FuturesOrdered::new();
         let mut woke = None;
         loop {
             let Some(now_ms) = group.clock().verified_now_ms() else {
@@ -236,17 +244,22 @@ impl Engine {
 
             let pause = self.round();
             if commit_step.is_none() {
-                commit_step = self.next_commit_step();
+                commit_step = self.next_commit_step(group);
             }
 
             let has_room = self.has_room(BATCH_BYTES);
             tokio::select! {
                 biased;
+                Some(outcome) = commits.next() => {
+                    if let Err(error) = self.finish_oldest_batch(outcome) {
+                        return RunEnded::Commit(error);
+                    }
+                }
                 Some(ended) = OptionFuture::from(commit_step.as_mut()) => {
                     commit_step = None;
                     match ended {
                         Ok(CommitStep::Admitted(permit)) => self.permit = Some(permit),
-                        Ok(CommitStep::Committed(committed)) => self.committed(committed),
+                        Ok(CommitStep::Begun(commit)) => commits.push_back(commit),
                         Err(error) => return RunEnded::Commit(error),
                     }
                 }

@@ -1,8 +1,8 @@
 //! The rows of a partition as its engine sees them: those of the store, and over them the changes that aren't
 //! committed.
 
-use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, VecDeque};
 use std::ops::{Bound, ControlFlow};
 use std::sync::{Arc, Mutex};
 
@@ -29,8 +29,14 @@ struct Changes {
     /// The changes that no commit has taken yet. They make up the next batch.
     pending: BTreeMap<Vec<u8>, Change>,
     pending_bytes: usize,
-    /// The batch that is being committed.
-    committing: BTreeMap<Vec<u8>, Change>,
+    /// The batches that are being committed, the oldest first. The store may have some of them already.
+    committing: VecDeque<BTreeMap<Vec<u8>, Change>>,
+}
+
+impl Changes {
+    fn newest_first(&self) -> impl Iterator<Item = &BTreeMap<Vec<u8>, Change>> {
+        std::iter::once(&self.pending).chain(self.committing.iter().rev())
+    }
 }
 
 struct Change {
@@ -54,7 +60,7 @@ impl Overlay {
         let changes = lock(&self.changes);
         self.group.read(|partition| {
             let store = partition.actor_rows()?;
-            let change = changes.pending.get(&key.0).or_else(|| changes.committing.get(&key.0));
+            let change = changes.newest_first().find_map(|batch| batch.get(&key.0));
             let bytes = change.map_or_else(|| store.get(&key.0), |change| change.value.clone())?;
             Some((decode(store, &bytes)?, bytes.len()))
         })
@@ -96,16 +102,17 @@ impl Overlay {
     }
 
     /// Visits the rows with `prefix` from `from` on, in the order of their keys. A change that isn't committed hides
-    /// the stored row, and a pending change hides one that is being committed.
+    /// the stored row, and a change of a later batch hides that of an earlier one.
     fn visit(&self, prefix: &Key, from: &Key, visit: &mut Visitor<'_>) -> ControlFlow<()> {
         let changes = lock(&self.changes);
         let from = &*from.max(prefix).0;
         self.group.read(|partition| {
             let Some(store) = partition.actor_rows() else { return ControlFlow::Continue(()) };
-            let mut changed = [&changes.pending, &changes.committing].map(|changes| {
+            let changed = changes.newest_first().map(|changes| {
                 let rows = changes.range::<[u8], _>((Bound::Included(from), Bound::Unbounded));
                 rows.take_while(|(key, _)| key.starts_with(&prefix.0)).peekable()
             });
+            let mut changed: Vec<_> = changed.collect();
             let mut stored = store.scan_from(&prefix.0, from).peekable();
 
             loop {
@@ -167,17 +174,20 @@ impl Overlay {
         lock(&self.changes).pending_bytes
     }
 
-    /// Returns the next batch. The store must have the one before.
+    /// Returns the next batch. Its changes stay visible until [`Overlay::batch_committed`].
     pub(crate) fn take_batch(&self) -> Vec<(Bytes, Option<Bytes>)> {
         let changes = &mut *lock(&self.changes);
-        changes.committing = std::mem::take(&mut changes.pending);
+        let batch = std::mem::take(&mut changes.pending);
         changes.pending_bytes = 0;
-        changes.committing.iter().map(|(key, change)| (Bytes::copy_from_slice(key), change.value.clone())).collect()
+
+        let rows = batch.iter().map(|(key, change)| (Bytes::copy_from_slice(key), change.value.clone())).collect();
+        changes.committing.push_back(batch);
+        rows
     }
 
-    /// Forgets the batch that the store has now.
+    /// Forgets the oldest batch, which the store has now.
     pub(crate) fn batch_committed(&self) {
-        lock(&self.changes).committing.clear();
+        lock(&self.changes).committing.pop_front();
     }
 }
 
@@ -186,4 +196,33 @@ type Visitor<'a> = dyn FnMut(&Store, &[u8], &Bytes) -> ControlFlow<()> + 'a;
 fn decode<T: DeserializeOwned>(store: &Store, value: &[u8]) -> Option<T> {
     let decoded = codec::decode(ROW_VERSION, value);
     decoded.map_err(|error| store.fail(format!("row of a durable actor can't be decoded: {error}"))).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use tiebeam_world::ClusterClock;
+
+    use super::*;
+    use crate::replica::MemoryLog;
+    use crate::tables::MESSAGES;
+
+    #[tokio::test]
+    async fn rows_of_all_batches_in_flight_are_visible_and_the_newest_counts() {
+        let rows = Overlay::new(Replica::Memory(Arc::new(MemoryLog::new()), ClusterClock::default()));
+        let key = |number| Key::of(MESSAGES).number(number);
+        for number in 1..=3 {
+            rows.put(key(number), &1_u32);
+        }
+        rows.take_batch();
+        rows.put(key(2), &2_u32);
+        rows.delete(key(3));
+        rows.take_batch();
+
+        assert_eq!([1, 2, 3].map(|number| rows.get::<u32>(&key(number))), [Some(1), Some(2), None]);
+        assert_eq!(rows.all::<u32>(MESSAGES), [(key(1), 1), (key(2), 2)]);
+
+        // The store of this test gets no batch, so the first one is gone.
+        rows.batch_committed();
+        assert_eq!(rows.all::<u32>(MESSAGES), [(key(2), 2)]);
+    }
 }

@@ -4,8 +4,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
-
-use tiebeam_log::{Answer, BatchedReply, BatchingGuard, Group, ProposeError, StateMachine};
+use futures::future::BoxFuture;
+use tiebeam_log::{Answer, BatchedReply, BatchingGuard, Group, ProposeError, StateMachine, Term};
 use tiebeam_wire::ClusterVersion;
 use tiebeam_workflow::Partition;
 use tiebeam_world::{ClusterClock, lock};
@@ -23,6 +23,9 @@ const RESTORE_PAUSE: Duration = Duration::from_millis(100);
 /// Answers a request to an engine, or gives back a command that isn't one.
 pub(crate) type Serve = Box<dyn Fn(Bytes) -> Result<BatchedReply, Bytes> + Send + Sync>;
 
+/// The outcome of a command that is in the log.
+pub(crate) type PendingReply<'a> = BoxFuture<'a, Result<Bytes, ProposeError>>;
+
 /// Cheap to clone. The methods are those of [`Group`].
 #[derive(Clone)]
 pub(crate) enum Replica {
@@ -36,6 +39,8 @@ pub(crate) struct MemoryLog {
     applied: Mutex<(Partition, u64)>,
     /// The last engine that has started.
     engine: watch::Sender<Option<Serve>>,
+    /// How long the reply to an appended command takes. Only this crate's tests set it.
+    pub(crate) reply_delay: Duration,
 }
 
 impl Replica {
@@ -50,6 +55,13 @@ impl Replica {
         match self {
             Self::Raft(group) => group.propose(command).await,
             Self::Memory(log, _) => Ok(log.apply(&command)),
+        }
+    }
+
+    pub(crate) async fn append(&self, command: Bytes, term: Term) -> Option<PendingReply<'_>> {
+        match self {
+            Self::Raft(group) => Some(Partition::append_own(group, command, term).await?.reply),
+            Self::Memory(log, _) => Some(log.append(&command)),
         }
     }
 
@@ -108,7 +120,11 @@ impl Replica {
 
 impl MemoryLog {
     pub(crate) fn new() -> Self {
-        Self { applied: Mutex::new((Partition::new(), 0)), engine: watch::Sender::new(None) }
+        Self {
+            applied: Mutex::new((Partition::new(), 0)),
+            engine: watch::Sender::new(None),
+            reply_delay: Duration::ZERO,
+        }
     }
 
     /// Sends a request to the engine, and to its successor if it stops.
@@ -125,6 +141,16 @@ impl MemoryLog {
             }
             engine.changed().await.expect("the log holds the sender");
         }
+    }
+
+    fn append(&self, command: &Bytes) -> PendingReply<'_> {
+        let reply = self.apply(command);
+        Box::pin(async move {
+            if !self.reply_delay.is_zero() {
+                tiebeam_world::sleep(self.reply_delay).await;
+            }
+            Ok(reply)
+        })
     }
 
     fn apply(&self, command: &Bytes) -> Bytes {

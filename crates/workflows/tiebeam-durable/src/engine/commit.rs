@@ -1,11 +1,13 @@
-//! Commits a batch, and then lets out the answers and the outboxes that depend on it.
+//! Commits batches in order, and then lets out the answers and the outboxes that depend on each.
+//!
+//! A batch names the one before it, and has no effect after any other. So no batch is applied without all earlier ones.
 
 use std::time::Duration;
 
-use futures::FutureExt;
-use futures::future::BoxFuture;
-use tiebeam_log::ProposeError;
-use tiebeam_workflow::{ActorBatch, Partition};
+use futures::future::{BoxFuture, ready};
+use futures::{FutureExt, TryFutureExt};
+use tiebeam_log::{ProposeError, Term};
+use tiebeam_workflow::{ActorBatch, Partition, ProposalSize};
 use tokio::sync::oneshot;
 
 use super::{BACKGROUND_BYTES, Engine};
@@ -48,18 +50,26 @@ impl Answers {
     }
 }
 
-/// The consequences of a batch.
-pub(super) struct Committed {
+/// A batch in flight, with the consequences of its commit.
+pub(super) struct OpenBatch {
+    /// A batch without rows has the id of the one before it.
+    id: u64,
     answers: Answers,
     /// The outboxes that have changed, each with the end of its rows.
     outboxes: Vec<(Destination, u64)>,
 }
 
+/// Ends when the log has committed a batch, or has confirmed the leader for a batch without rows.
+type Commit<'a> = BoxFuture<'a, Result<(), ProposeError>>;
+
+type NextStep<'a> = BoxFuture<'a, Result<CommitStep<'a>, CommitError>>;
+
 /// The result of [`Engine::next_commit_step`].
-pub(super) enum CommitStep {
+pub(super) enum CommitStep<'a> {
     /// The batch has waited, and is to be committed next.
     Admitted(Permit),
-    Committed(Committed),
+    /// The batch has its place in the log, so the next one may follow.
+    Begun(Commit<'a>),
 }
 
 /// Why a batch may not be committed. The rows in memory are then unreliable, so the run of the engine ends.
@@ -75,13 +85,18 @@ pub(super) enum CommitError {
 }
 
 impl Engine {
-    /// Begins to commit the changes or to wait for a permit, if there are any changes or an answer waits.
-    pub(super) fn next_commit_step(&mut self) -> Option<BoxFuture<'static, Result<CommitStep, CommitError>>> {
+    /// Begins to commit the changes or to wait for a permit, if there are any changes or an answer waits, and the
+    /// window admits them.
+    pub(super) fn next_commit_step<'a>(&mut self, group: &'a Replica) -> Option<NextStep<'a>> {
         let permit = self.permit.take();
         let has_changes = self.database.has_changes();
         if self.waiting.all.is_empty() && !has_changes {
             return None;
         }
+        if !self.window.admits(self.next_size()) {
+            return None;
+        }
+
         // Reads write no entry, and a large batch has no need to grow.
         let should_grow = has_changes && self.last_calls >= BUSY_CALLS_MIN && self.has_room(BACKGROUND_BYTES);
         let admission = match permit {
@@ -89,21 +104,27 @@ impl Engine {
             permit => Admission::Now(permit.unwrap_or(Permit::EXEMPT)),
         };
         Some(match admission {
-            Admission::Now(permit) => self.commit(permit),
+            Admission::Now(permit) => self.commit(group, permit),
             Admission::Later(permit) => permit.map(|permit| Ok(CommitStep::Admitted(permit))).boxed(),
         })
     }
 
-    fn commit(&mut self, permit: Permit) -> BoxFuture<'static, Result<CommitStep, CommitError>> {
+    fn next_size(&self) -> ProposalSize {
+        ProposalSize { callers: self.waiting.all.len(), bytes: self.database.rows.pending_bytes() + self.waiting.bytes }
+    }
+
+    fn commit<'a>(&mut self, group: &'a Replica, mut permit: Permit) -> NextStep<'a> {
         let changed = self.database.flush();
+        let size = self.next_size();
         self.last_calls = self.waiting.calls;
         let outboxes = changed.into_iter().map(|to| {
             let end = self.database.outboxes[&to].end;
             (to, end)
         });
-        let mut committed = Committed { outboxes: outboxes.collect(), answers: std::mem::take(&mut self.waiting) };
+        let outboxes = outboxes.collect();
+        let mut answers = std::mem::take(&mut self.waiting);
         if tiebeam_world::mutation("reply-before-commit") {
-            committed.answers.send();
+            answers.send();
         }
 
         let rows = self.database.rows.take_batch();
@@ -113,14 +134,25 @@ impl Engine {
             self.last_batch = tiebeam_world::random().max(1);
         }
         let batch = ActorBatch { term: self.term.0, after, id: self.last_batch, garbage_bytes, rows };
+        self.window.push(size, OpenBatch { id: batch.id, answers, outboxes });
 
-        let group = self.group.clone();
-        Box::pin(
-            async move { permit.hold_during(commit(&group, batch)).await.map(|()| CommitStep::Committed(committed)) },
-        )
+        Box::pin(async move {
+            let commit = permit.hold_during(begin_commit(group, batch)).await?;
+            Ok(CommitStep::Begun(Box::pin(async move { permit.hold_during(commit).await })))
+        })
     }
 
-    pub(super) fn committed(&mut self, Committed { mut answers, outboxes }: Committed) {
+    /// Lets out what depends on the oldest batch in flight, whose commit has ended with `outcome`.
+    pub(super) fn finish_oldest_batch(&mut self, outcome: Result<(), ProposeError>) -> Result<(), CommitError> {
+        outcome?;
+
+        // The partition may have applied later batches too, each of which proves the ones before it.
+        let applied = self.group.read(Partition::last_actor_batch);
+        if !self.window.entries().any(|batch| Some(batch.id) == applied) {
+            return Err(CommitError::OtherRun);
+        }
+
+        let OpenBatch { mut answers, outboxes, .. } = self.window.pop().expect("a batch was just found in it");
         self.database.rows.batch_committed();
         answers.send();
         for (to, end) in outboxes {
@@ -129,6 +161,7 @@ impl Engine {
                 None => self.start_sender(to, 0..end),
             }
         }
+        Ok(())
     }
 
     /// Starts the senders of the outboxes in which an earlier run has left rows.
@@ -153,8 +186,8 @@ impl Engine {
     }
 }
 
-/// Commits a batch. If it has no rows, only makes sure that the engine has seen all committed ones.
-async fn commit(group: &Replica, mut batch: ActorBatch) -> Result<(), CommitError> {
+/// Appends a batch to the log. Without rows, its commit only makes sure that the engine has seen all committed ones.
+async fn begin_commit(group: &Replica, mut batch: ActorBatch) -> Result<Commit<'_>, CommitError> {
     if let Some(failure) = group.read(|partition| Some(partition.actor_rows()?.failure()?.to_owned())) {
         // Rows may have seemed to be missing. The replica stops at the next entry, and another one takes over.
         batch.rows = Vec::new();
@@ -164,18 +197,21 @@ async fn commit(group: &Replica, mut batch: ActorBatch) -> Result<(), CommitErro
     }
 
     if batch.rows.is_empty() {
-        group.linearize().await?;
-    } else {
-        // The batch is complete, so a backup has nothing that was decided during its hold.
-        while group.read(Partition::is_held) {
-            tiebeam_world::sleep(HOLD_PAUSE).await;
-        }
-        group.propose(batch.encode()).await?;
+        return Ok(group.linearize().boxed());
     }
 
-    let is_last = group.read(Partition::last_actor_batch) == Some(batch.id);
-    if !is_last {
-        return Err(CommitError::OtherRun);
+    // The batch is complete, so a backup has nothing that was decided during its hold.
+    while group.read(Partition::is_held) {
+        tiebeam_world::sleep(HOLD_PAUSE).await;
     }
-    Ok(())
+
+    let command = batch.encode();
+    if let Some(reply) = group.append(command.clone(), Term(batch.term)).await {
+        return Ok(reply.map_ok(drop).boxed());
+    }
+
+    // A proposal renews an expired lease, or tells why the log refuses. No later batch is appended before its end.
+    tracing::debug!(term = batch.term, "batch wasn't appended, proposing it");
+    group.propose(command).await?;
+    Ok(ready(Ok(())).boxed())
 }
