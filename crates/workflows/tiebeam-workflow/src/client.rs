@@ -16,6 +16,7 @@ mod partial;
 mod search;
 mod signal_with_start;
 mod signals;
+mod start_and_wait;
 mod tasks;
 mod transfer;
 
@@ -32,6 +33,7 @@ use tiebeam_wire::ClusterVersion;
 use tiebeam_wire::checksum::crc32c;
 use tiebeam_wire::codec::DecodeError;
 use tiebeam_world::error_chain;
+use tokio::sync::Semaphore;
 
 pub use self::bulk::{BulkAction, BulkOutcome};
 pub use self::deploy::{DeployError, Deployed, StartDeployedError};
@@ -197,6 +199,8 @@ pub struct Workflows {
     missing: Option<partial::Missing>,
     /// Whether the definitions that it deploys may read and change other workflows through `aws-sdk:sfn`.
     allows_operator_tasks: bool,
+    /// Limits the open requests to start and wait, of all clones together.
+    start_requests: Arc<Semaphore>,
 }
 
 impl Workflows {
@@ -226,6 +230,7 @@ impl Workflows {
             offered_code: None,
             missing: None,
             allows_operator_tasks: true,
+            start_requests: Arc::new(Semaphore::new(start_and_wait::REQUESTS_MAX)),
         }
     }
 

@@ -26,6 +26,7 @@ mod parked;
 mod recorder;
 mod remote;
 mod replay_check;
+mod start_server;
 mod stuck;
 mod supervisor;
 mod unreadable;

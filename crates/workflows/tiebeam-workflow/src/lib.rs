@@ -52,6 +52,7 @@ mod retry;
 mod search;
 mod signal;
 mod single_task;
+mod start_request;
 mod statistics;
 mod task;
 mod testkit;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use tiebeam_log::{Client, ClientError, Route, TransportError};
+use tiebeam_log::{Answer, Client, ClientError, Route, TransportError};
 use tiebeam_wire::ClusterVersion;
 use tiebeam_world::ClusterClock;
 
@@ -15,6 +15,18 @@ pub(crate) type Answered<'a, T> = BoxFuture<'a, Result<T, ClientError>>;
 /// The methods of [`Client`] that workflows use.
 pub(crate) trait LogClient: Debug + Send + Sync {
     fn propose<'a>(&'a self, route: &'a Route, command: Bytes, timeout: Duration) -> Answered<'a, Bytes>;
+
+    /// Default: for a log that needs no second attempt.
+    fn propose_reporting_retries<'a>(
+        &'a self,
+        route: &'a Route,
+        command: Bytes,
+        timeout: Duration,
+    ) -> Answered<'a, Answer> {
+        Box::pin(
+            async move { Ok(Answer { reply: self.propose(route, command, timeout).await?, was_tried_before: false }) },
+        )
+    }
 
     fn query<'a>(&'a self, route: &'a Route, query: &'a [u8], timeout: Duration) -> Answered<'a, Bytes>;
 
@@ -33,6 +45,15 @@ pub(crate) trait LogClient: Debug + Send + Sync {
 impl LogClient for Client {
     fn propose<'a>(&'a self, route: &'a Route, command: Bytes, timeout: Duration) -> Answered<'a, Bytes> {
         Box::pin(Self::propose(self, route, command, timeout))
+    }
+
+    fn propose_reporting_retries<'a>(
+        &'a self,
+        route: &'a Route,
+        command: Bytes,
+        timeout: Duration,
+    ) -> Answered<'a, Answer> {
+        Box::pin(Self::propose_reporting_retries(self, route, command, timeout))
     }
 
     fn query<'a>(&'a self, route: &'a Route, query: &'a [u8], timeout: Duration) -> Answered<'a, Bytes> {

@@ -134,6 +134,7 @@ mod tests {
 
     use super::*;
     use crate::partition::Partition;
+    use crate::replica::Serve;
 
     /// Fails if a client's start gets an entry of its own, or another reply than it would get from that entry.
     #[tokio::test]
@@ -202,7 +203,7 @@ mod tests {
             pending().await
         }
 
-        fn batch_proposals(&self, _: Proposer) {}
+        fn batch_proposals(&self, _: Serve) {}
 
         fn clock(&self) -> ClusterClock {
             ClusterClock::default()

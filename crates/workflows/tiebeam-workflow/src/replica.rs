@@ -5,15 +5,18 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::{FutureExt, TryFutureExt};
-use tiebeam_log::{BatchingGuard, Group, Term};
+use tiebeam_log::{BatchedReply, BatchingGuard, Group, Term};
 use tiebeam_wire::{ClusterVersion, GroupId};
 use tiebeam_world::ClusterClock;
 
 use crate::partition::Partition;
-use crate::proposer::{OutcomeUnknown, Proposer};
+use crate::proposer::OutcomeUnknown;
 
 /// The outcome of a command that is in the log. After an error it may or may not be committed.
 pub(crate) type PendingReply<'a> = BoxFuture<'a, Result<Bytes, OutcomeUnknown>>;
+
+/// Answers the command of a client, or gives it back to be proposed alone.
+pub(crate) type Serve = Box<dyn Fn(Bytes) -> Result<BatchedReply, Bytes> + Send + Sync>;
 
 /// This node's replica of a partition. Cheap to clone.
 pub(crate) trait Replica: Clone + Send + Sync + 'static {
@@ -46,8 +49,8 @@ pub(crate) trait Replica: Clone + Send + Sync + 'static {
     /// Waits until this replica doesn't lead in `term` any more.
     fn wait_until_deposed(&self, term: u64) -> impl Future<Output = ()> + Send;
 
-    /// Makes `proposer` batch the proposals of other nodes and clients, until the guard is dropped.
-    fn batch_proposals(&self, proposer: Proposer) -> Self::BatchingGuard;
+    /// Passes the proposals of other nodes and clients to `serve`, until the guard is dropped.
+    fn batch_proposals(&self, serve: Serve) -> Self::BatchingGuard;
 
     /// Returns the clock on which the cores agree.
     fn clock(&self) -> ClusterClock;
@@ -87,8 +90,8 @@ impl Replica for Group<Partition> {
         Self::deposed(self, Term(term)).await;
     }
 
-    fn batch_proposals(&self, proposer: Proposer) -> BatchingGuard {
-        Self::batch_proposals(self, move |command| proposer.propose_encoded(command))
+    fn batch_proposals(&self, serve: Serve) -> BatchingGuard {
+        Self::batch_proposals(self, serve)
     }
 
     fn clock(&self) -> ClusterClock {

@@ -116,23 +116,31 @@ async fn start(workflows: Workflows, call: Call, request: StartWorkflow) -> Resu
         call.warn(&warning);
     }
 
-    let mut view = match (definition, version, code) {
-        (Some(name), version, None) => {
+    let wait = wait(wait_ms);
+    let (started, version, instance) = match (definition, version, code) {
+        (Some(name), version, None) if wait.is_zero() => {
             let outcome = workflows.start_deployed(&id, &name, version, input).await;
             let (started, version) = outcome.map_err(|error| start_deployed_problem(&id, error))?;
-            started_view(id, version, started)
+            (started, version, None)
+        }
+        (Some(name), version, None) => {
+            let outcome = workflows.start_deployed_and_wait(&id, &name, version, input, wait).await;
+            outcome.map_err(|error| start_deployed_problem(&id, error))?
+        }
+        (None, None, Some(name)) if wait.is_zero() => {
+            let started = workflows.start(&id, &name, input).await.map_err(|error| start_problem(&id, error))?;
+            (started, 0, None)
         }
         (None, None, Some(name)) => {
-            let started = workflows.start(&id, &name, input).await.map_err(|error| start_problem(&id, error))?;
-            started_view(id, 0, started)
+            let outcome = workflows.start_code_and_wait(&id, &name, input, wait).await;
+            let (started, instance) = outcome.map_err(|error| start_problem(&id, error))?;
+            (started, 0, instance)
         }
         _ => return Err(Problem::invalid("name what to start: ?definition=NAME or ?code=NAME")),
     };
 
-    let wait = wait(wait_ms);
-    if !wait.is_zero()
-        && let Some(instance) = workflows.wait_existing(&view.id, wait).await.map_err(Problem::unavailable)?
-    {
+    let mut view = started_view(id, version, started);
+    if let Some(instance) = instance {
         instance.view.status.as_str().clone_into(&mut view.status);
     }
     Ok(view)

@@ -20,6 +20,7 @@ use super::dropped_signals::offer_to_new_hosts;
 use super::failures::send_failures;
 use super::parked::{PARTITION_BYTES_MAX, ParkedRuns};
 use super::recorder::Mismatch;
+use super::start_server::StartServer;
 use super::stuck::resume_overdue;
 use super::unreadable::UnreadableValues;
 use crate::command::Command;
@@ -130,7 +131,10 @@ impl<R: Replica> Actor for InstanceSupervisor<R> {
         ctx.trap_exit();
 
         let (proposer, work) = Proposer::new(shared.replica.clone(), term);
-        let batching = shared.replica.batch_proposals(proposer.clone());
+        let starts = StartServer::new(shared.replica.clone(), shared.registry.workflows().cloned());
+        let batcher = proposer.clone();
+        let serve = move |command| starts.serve(command).or_else(|command| batcher.propose_encoded(command));
+        let batching = shared.replica.batch_proposals(Box::new(serve));
         ctx.spawn_task(async move {
             let _batching = batching;
             work.await;

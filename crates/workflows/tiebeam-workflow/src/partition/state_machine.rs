@@ -15,6 +15,7 @@ use crate::limits::{ERROR_BYTES_MAX, REASON_BYTES_MAX};
 use crate::operation::{OPERATIONS_VERSION, Operation, V4_OPERATIONS_VERSION};
 use crate::query::{Answer, Query};
 use crate::search::{IndexAnswer, IndexQuery};
+use crate::start_request::{self, StartRequest, StartResponse};
 
 impl StateMachine for Partition {
     fn apply(&mut self, index: u64, command: &Bytes) -> Bytes {
@@ -29,6 +30,9 @@ impl StateMachine for Partition {
         }
         let reply = match command.first() {
             Some(&actor_rows::VERSION) => return Ok(self.apply_actor_batch(command).map(|()| Bytes::new())?),
+            Some(&start_request::VERSION) => {
+                return Ok(StartRequest::decode(command).map(|_| StartResponse::Declined.encode())?);
+            }
             Some(&OPERATIONS_VERSION) => self.operate_all(Operation::decode_all(command)?),
             Some(&V4_OPERATIONS_VERSION) => {
                 let operations = Operation::decode_all(command)?;
@@ -44,6 +48,10 @@ impl StateMachine for Partition {
     fn admit(&self, command: &Bytes, version: ClusterVersion) -> Result<(), Bytes> {
         if self.own_entries.contains(command) {
             return Ok(());
+        }
+        if command.first() == Some(&start_request::VERSION) {
+            StartRequest::decode(command).map_err(undecodable)?;
+            return if version < ClusterVersion::V5 { Err(StartResponse::Declined.encode()) } else { Ok(()) };
         }
 
         if version < ClusterVersion::V3 {

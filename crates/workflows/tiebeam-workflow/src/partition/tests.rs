@@ -12,6 +12,7 @@ use crate::command::Message;
 use crate::event::{RecordedEvent, StepId};
 use crate::limits::{DEFINITION_BYTES_MAX, ERROR_BYTES_MAX, HISTORIES_BYTES_MAX, RESULT_BYTES_MAX, STEP_BYTES_MAX};
 use crate::query::{Answer, Query};
+use crate::start_request::{StartRequest, StartResponse, Target};
 
 mod deployed;
 mod runs;
@@ -541,4 +542,24 @@ fn long_reason_needs_the_new_versions_of_command_and_cluster() {
     }
     assert_eq!(partition.admit(&new, ClusterVersion::V3), Ok(()));
     assert_eq!([partition.apply(1, &old), partition.apply(2, &new)], [refused, Reply::Sent.encode()]);
+}
+
+/// Fails if replicas of the previous release could get an entry at which they stop.
+#[test]
+fn request_to_start_and_wait_needs_version_5_and_changes_nothing_in_the_log() {
+    let request = StartRequest {
+        id: "i".to_owned(),
+        name: "n".to_owned(),
+        target: Target::Code,
+        input: Bytes::new(),
+        wait_ms: 1,
+    };
+    let request = request.encode();
+    let declined = StartResponse::Declined.encode();
+    let mut partition = Partition::new();
+
+    assert_eq!(partition.admit(&request, ClusterVersion::V4), Err(declined.clone()));
+    assert_eq!(partition.admit(&request, ClusterVersion::V5), Ok(()));
+    assert_eq!(partition.apply(1, &request), declined);
+    assert_eq!(partition, Partition::new());
 }

@@ -9,7 +9,7 @@ use tiebeam_world::ClusterClock;
 
 use super::*;
 use crate::partition::Partition;
-use crate::replica::PendingReply;
+use crate::replica::{PendingReply, Serve};
 
 const COMMIT_TIME: Duration = Duration::from_millis(20);
 
@@ -83,7 +83,7 @@ impl Replica for SlowLog {
         pending().await
     }
 
-    fn batch_proposals(&self, _: Proposer) {}
+    fn batch_proposals(&self, _: Serve) {}
 
     fn clock(&self) -> ClusterClock {
         ClusterClock::default()

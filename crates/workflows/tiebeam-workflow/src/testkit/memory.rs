@@ -17,9 +17,9 @@ use crate::dispatcher::{Dispatcher, WaitReason};
 use crate::limits::PARTITIONS;
 use crate::log_client::{Answered, LogClient};
 use crate::partition::Partition;
-use crate::proposer::{OutcomeUnknown, Proposer};
+use crate::proposer::OutcomeUnknown;
 use crate::query::Query;
-use crate::replica::Replica;
+use crate::replica::{Replica, Serve};
 use crate::timer::time_between;
 
 /// How long the test may wait while nothing happens and no instance sleeps.
@@ -242,7 +242,7 @@ impl Replica for MemoryReplica {
         pending().await
     }
 
-    fn batch_proposals(&self, _: Proposer) {}
+    fn batch_proposals(&self, _: Serve) {}
 
     fn clock(&self) -> ClusterClock {
         self.clock.clone()

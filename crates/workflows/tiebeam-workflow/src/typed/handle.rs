@@ -93,7 +93,7 @@ impl<O> WorkflowHandle<O> {
     where
         O: DeserializeOwned,
     {
-        let InstanceDetails { view, has_history, .. } = loop {
+        let details = loop {
             let details = self.workflows.wait(&self.id, WAIT_TIMEOUT.max(self.workflows.quiet_period())).await?;
             let details = details.ok_or_else(|| ResultError::Unknown(self.id.clone()))?;
             if details.view.definition != self.name {
@@ -104,7 +104,14 @@ impl<O> WorkflowHandle<O> {
                 break details;
             }
         };
+        self.result_of(details)
+    }
 
+    /// Returns the result of an instance that has ended.
+    pub(super) fn result_of(&self, InstanceDetails { view, has_history, .. }: InstanceDetails) -> Result<O, ResultError>
+    where
+        O: DeserializeOwned,
+    {
         match view.status {
             Status::Completed if view.result.is_empty() && !has_history => {
                 Err(self.unreadable("it was removed with the history".to_owned()))

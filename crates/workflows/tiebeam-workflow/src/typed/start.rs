@@ -2,13 +2,15 @@
 
 use std::marker::PhantomData;
 use std::ops::Deref;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use serde::Serialize;
+use serde::de::DeserializeOwned;
 use tiebeam_world::error_chain;
 
-use super::handle::WorkflowHandle;
+use super::handle::{ResultError, WorkflowHandle};
 use super::json;
 use super::names::{Signal, Workflow};
 use crate::client::{
@@ -38,6 +40,36 @@ impl Workflows {
         T: StartTarget<I, P> + ?Sized,
     {
         workflow_or_id.start_with(self, id_or_name, input)
+    }
+
+    /// As [`Workflows::start`] and then [`WorkflowHandle::result`]. From cluster version 5 on, that takes one round
+    /// trip to the cores if the instance ends within a second.
+    ///
+    /// # Errors
+    /// The outer error is that of the start, and the inner one that of the result.
+    pub async fn start_and_wait<I: Serialize, O: DeserializeOwned>(
+        &self,
+        workflow: &Workflow<I, O>,
+        id: &str,
+        input: &I,
+    ) -> Result<Result<O, ResultError>, StartError> {
+        tiebeam_world::consume_budget().await;
+        let invalid =
+            |why| StartError::Invalid { id: id.to_owned(), reason: format!("input can't be written as JSON: {why}") };
+        let input = json::encode(input).map_err(invalid)?;
+
+        let outcome = if workflow.is_deployed() {
+            let outcome = self.start_deployed_at_leader(id, workflow.name(), None, input, Duration::MAX).await;
+            outcome.map_err(|error| start_error(id.to_owned(), error))?
+        } else {
+            self.start_code_at_leader(id, workflow.name(), input, Duration::MAX).await?
+        };
+
+        let handle = self.handle(workflow, id);
+        Ok(match outcome.finished {
+            Some(details) => handle.result_of(details),
+            None => handle.result().await,
+        })
     }
 
     /// Sends `signal` to the instance `id`, and waits until that is durable. If there is no such instance, the same

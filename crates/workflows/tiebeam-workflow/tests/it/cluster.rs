@@ -3,7 +3,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tiebeam_actor::{Addr, ExitReason, System};
-use tiebeam_log::{Client, GroupConfig, Groups, Route};
+use tiebeam_log::{Client, GroupConfig, Groups, Route, Transport};
 use tiebeam_storage::disk::RealDisk;
 use tiebeam_storage::{Config as WalConfig, SnapshotStore, Wal};
 use tiebeam_wire::{GroupId, Incarnation, NodeId, Role};
@@ -97,7 +97,11 @@ impl Engines {
 }
 
 fn workflows(mesh: &Mesh, edge: NodeId) -> Workflows {
-    let client = Client::new(mesh.of(edge, Role::Edge));
+    workflows_through(mesh.of(edge, Role::Edge))
+}
+
+pub(crate) fn workflows_through(transport: Arc<dyn Transport>) -> Workflows {
+    let client = Client::new(transport);
     let route = |partition| Route { group: group_of(partition), replicas: NODES.to_vec() };
     Workflows::new(client, (0..PARTITIONS).map(route).collect(), Duration::from_secs(60))
 }

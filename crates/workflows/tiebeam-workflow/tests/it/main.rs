@@ -16,5 +16,6 @@ mod ids;
 mod late_parents;
 mod open_proposals;
 mod races;
+mod start_and_wait;
 mod takeover;
 mod testkit;

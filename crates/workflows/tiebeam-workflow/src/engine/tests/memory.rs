@@ -14,8 +14,8 @@ use crate::command::{Append, Command, Message, Reply};
 use crate::event::Event;
 use crate::operation::Operation;
 use crate::partition::Partition;
-use crate::proposer::{OutcomeUnknown, Proposer};
-use crate::replica::{PendingReply, Replica};
+use crate::proposer::OutcomeUnknown;
+use crate::replica::{PendingReply, Replica, Serve};
 
 /// The outcome of a proposal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -239,7 +239,7 @@ impl Replica for MemoryLog {
         leads.wait_for(|now| *now != Some(term)).await.unwrap();
     }
 
-    fn batch_proposals(&self, _: Proposer) {}
+    fn batch_proposals(&self, _: Serve) {}
 
     fn clock(&self) -> ClusterClock {
         self.clock.clone()
