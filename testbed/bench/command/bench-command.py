@@ -16,9 +16,9 @@ from typing import NamedTuple
 
 import ours
 import peers
-from results import OURS, Figure, Results, rounded
 
 from harness.paths import ROOT
+from harness.results import OURS, Figure, Results, rounded
 
 ROUNDS = 5
 SECONDS = 3

@@ -7,7 +7,6 @@ import time
 from collections.abc import Iterator
 
 from peers import NGINX, SERVICE_CALL, nginx
-from results import Figure
 from usage import own_memory_mb, usage_of
 from wrk import KEYS, VALUE, WORKFLOW_CALLERS, Load
 
@@ -15,6 +14,7 @@ from harness.core_nodes import CoreNodes, core_nodes
 from harness.endpoint import Endpoint
 from harness.paths import ROOT
 from harness.ports import free_address
+from harness.results import Figure
 from harness.waiting import until
 
 MODULE = ROOT / "target/modules/first.wasm"

@@ -11,11 +11,11 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from postgres import postgres
-from results import Figure
 from wrk import KEYS, VALUE, WORKFLOW_CALLERS, Load
 
 from harness.endpoint import Endpoint
 from harness.ports import free_address, free_ports
+from harness.results import Figure
 from harness.waiting import until
 
 NGINX = str(Path(__file__).resolve().with_name("nginx.sh"))

@@ -8,8 +8,9 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
-from results import Figure
 from usage import usage_of
+
+from harness.results import Figure
 
 # The values of `$KEY` in requests.lua. Four digits are also valid base64, which etcd needs.
 KEYS = range(1000, 2000)
