@@ -14,6 +14,11 @@ bench-command: program ## measure the command over HTTP and Kafka, and at rest; 
 	-testbed/suites/modules/build-modules.sh
 	testbed/bench/command/bench-command.py $(PROGRAM) $(ARGS)
 
+bench-latencies: program ## measure with delayed links and slow syncs, as root; table, and target/bench/latencies.json; ARGS="--core-ms 1 --sync-ms 1"
+	scripts/setup-tests.sh
+	-testbed/suites/modules/build-modules.sh
+	testbed/bench/latencies/bench-latencies.py $(PROGRAM) $(ARGS)
+
 bench-actor: ## measure actors beside BEAM, bare tokio, ractor, kameo and tellus; table, and target/bench/actor.json
 	-testbed/suites/modules/build-modules.sh
 	$(call build-testbed,bench-actor) --features bench-actor/mimalloc
