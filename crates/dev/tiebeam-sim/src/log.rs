@@ -66,6 +66,7 @@ impl fmt::Display for Entry {
                     Delivery::Lost => f.write_str("lost"),
                     Delivery::Cut => f.write_str("cut"),
                     Delivery::TooLong => f.write_str("too long"),
+                    Delivery::Overflow => f.write_str("the buffer is full"),
                 }
             }
             Event::Arrived { from, bytes, sum } => write!(f, "receives {bytes} bytes ({sum:08x}) from {from}"),
@@ -103,6 +104,7 @@ impl Log {
                     Delivery::Lost => 1,
                     Delivery::Cut => 2,
                     Delivery::TooLong => 3,
+                    Delivery::Overflow => 4,
                 };
                 for word in [1, to.0, *bytes as u64, u64::from(*sum), delivery] {
                     self.mix(word);

@@ -1,6 +1,7 @@
 //! Runs one seed in this process, or many seeds in processes of their own.
 
 use std::io::Write as _;
+use std::num::NonZeroU64;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -12,6 +13,7 @@ use clap::{Parser, Subcommand, ValueEnum as _};
 use tiebeam_history::reports::{Coverage, Verdict};
 use tiebeam_sim::chains::{self, LinkKind, Script, Step};
 use tiebeam_sim::log::Log;
+use tiebeam_sim::network::Bottleneck;
 use tiebeam_sim::run::{Outcome, Plan, run};
 use tiebeam_sim::workload::{INTENDED_PANIC, WorkloadSet};
 use tiebeam_sim::{machines, membership, reports};
@@ -61,6 +63,15 @@ struct Cli {
     /// Short for `--workloads keys`.
     #[arg(long, conflicts_with = "workloads")]
     keys: bool,
+    /// Limit each direction of each link to this many kilobytes a second. By default the bandwidth is unlimited.
+    #[arg(long, conflicts_with_all = ["chains", "reports", "machines"])]
+    bandwidth_kb: Option<NonZeroU64>,
+    /// Drop a datagram that would wait longer than this for a limited link.
+    #[arg(long, requires = "bandwidth_kb", default_value_t = 20)]
+    buffer_ms: u32,
+    /// How many TCP flows compete for each limited link.
+    #[arg(long, requires = "bandwidth_kb", default_value_t = 0)]
+    flows: u8,
     /// Instead of workloads, run a chain of features between faults and operations, and follow each item to its end.
     #[arg(long, conflicts_with_all = ["workloads", "keys", "nodes", "faults"])]
     chains: bool,
@@ -92,6 +103,11 @@ impl Cli {
     /// Returns the workloads that the arguments select.
     fn workloads(&self) -> Option<WorkloadSet> {
         self.workloads.or_else(|| self.keys.then_some(WorkloadSet::Keys))
+    }
+
+    fn bottleneck(&self) -> Option<Bottleneck> {
+        let kb_per_s = self.bandwidth_kb?;
+        Some(Bottleneck { kb_per_s, buffer_ms: self.buffer_ms, competing_flows: self.flows })
     }
 
     /// Returns the script of a seed, with the parts that the arguments replace.
@@ -188,10 +204,11 @@ fn run_seed(cli: &Cli, seed: u64) -> anyhow::Result<ExitCode> {
         cores,
         faults_until_s: cli.faults.unwrap_or(default.faults_until_s),
         level: cli.level,
+        bottleneck: cli.bottleneck(),
         ..default
     };
 
-    let Outcome { failure, log, joined_after } = run(plan);
+    let Outcome { failure, log, joined_after, overflows } = run(plan);
     // The supervisors of a whole node would hide a panic.
     let failure = failure.or_else(|| PANIC.get().filter(|_| set.has_whole_nodes()).cloned());
 
@@ -202,7 +219,11 @@ fn run_seed(cli: &Cli, seed: u64) -> anyhow::Result<ExitCode> {
 
     let Some(failure) = failure else {
         let joined_ms = joined_after.unwrap_or(0) / 1_000_000;
-        writeln!(out, "seed {seed}: {:016x}, {} events, joined after {joined_ms} ms", log.hash(), log.count())?;
+        write!(out, "seed {seed}: {:016x}, {} events, joined after {joined_ms} ms", log.hash(), log.count())?;
+        if plan.bottleneck.is_some() {
+            write!(out, ", {overflows} datagrams dropped by full buffers")?;
+        }
+        writeln!(out)?;
         return Ok(ExitCode::SUCCESS);
     };
 
@@ -302,7 +323,10 @@ fn arguments(cli: &Cli, set: WorkloadSet) -> String {
     let cores = cli.cores.map(|cores| format!("--cores {cores}"));
     let faults = cli.faults.map(|faults| format!("--faults {faults}"));
     let set = (set != WorkloadSet::Cluster).then(|| format!("--workloads {}", name(set)));
-    nodes.into_iter().chain(cores).chain(faults).chain(set).collect::<Vec<_>>().join(" ")
+    let bottleneck = cli.bottleneck().map(|Bottleneck { kb_per_s, buffer_ms, competing_flows }| {
+        format!("--bandwidth-kb {kb_per_s} --buffer-ms {buffer_ms} --flows {competing_flows}")
+    });
+    nodes.into_iter().chain(cores).chain(faults).chain(set).chain(bottleneck).collect::<Vec<_>>().join(" ")
 }
 
 /// Ends the process if the seed doesn't finish. Nodes may keep each other busy without any progress of virtual time.

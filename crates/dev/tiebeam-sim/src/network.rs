@@ -3,11 +3,16 @@
 //!
 //! Each direction between two nodes is a separate link. A datagram is lost when it is sent or not at all: one that is
 //! in flight arrives even if the link is cut. Datagrams of a link keep their order unless they are explicitly
-//! reordered.
+//! reordered. Links have an unlimited bandwidth unless the network has a [`Bottleneck`].
+
+mod bottleneck;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use tiebeam_wire::NodeId;
+
+pub use self::bottleneck::Bottleneck;
+use self::bottleneck::SharedLink;
 
 /// The properties of the link from one node to another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,6 +72,8 @@ pub enum Delivery {
     Cut,
     /// It is larger than the link allows.
     TooLong,
+    /// The buffer of the link's [`Bottleneck`] is full.
+    Overflow,
 }
 
 /// All links, and the datagrams in flight.
@@ -81,6 +88,10 @@ pub struct Network {
     /// The latest arrival on each link. Later datagrams don't overtake it.
     latest: BTreeMap<(NodeId, NodeId), u64>,
     serial: u64,
+    bottleneck: Option<Bottleneck>,
+    /// The links that have been used since the bottleneck was set.
+    shared_links: BTreeMap<(NodeId, NodeId), SharedLink>,
+    overflows: u64,
 }
 
 impl Network {
@@ -95,7 +106,22 @@ impl Network {
             in_flight: BTreeMap::new(),
             latest: BTreeMap::new(),
             serial: 0,
+            bottleneck: None,
+            shared_links: BTreeMap::new(),
+            overflows: 0,
         }
+    }
+
+    /// Gives each link a bottleneck of its own, or none. It is no fault, so it outlasts [`Network::heal`].
+    pub fn set_bottleneck(&mut self, bottleneck: Option<Bottleneck>) {
+        self.bottleneck = bottleneck;
+        self.shared_links.clear();
+    }
+
+    /// Returns how many datagrams were dropped because a buffer was full.
+    #[must_use]
+    pub const fn overflows(&self) -> u64 {
+        self.overflows
     }
 
     /// Changes all links that have no individual settings.
@@ -140,12 +166,20 @@ impl Network {
         if datagram.bytes.len() > link.mtu_bytes {
             return Delivery::TooLong;
         }
+
+        let Some(transmitted_at) = self.transmit(now, link, &datagram) else {
+            self.overflows += 1;
+            return Delivery::Overflow;
+        };
         if self.happens(link.loss_permille) {
             return Delivery::Lost;
         }
+
         let twice = self.happens(link.duplicate_permille).then(|| datagram.clone());
-        let first = self.put(now, link, datagram);
-        twice.map_or(Delivery::Arrives(first), |again| Delivery::ArrivesTwice(first, self.put(now, link, again)))
+        let first = self.put(transmitted_at, link, datagram);
+        twice.map_or(Delivery::Arrives(first), |again| {
+            Delivery::ArrivesTwice(first, self.put(transmitted_at, link, again))
+        })
     }
 
     /// Returns the next datagram that has arrived by `now`.
@@ -158,6 +192,14 @@ impl Network {
     #[must_use]
     pub fn next(&self) -> Option<u64> {
         self.in_flight.first_key_value().map(|((at, _), _)| *at)
+    }
+
+    /// Returns when the datagram has passed the bottleneck, or `None` if its buffer is full.
+    fn transmit(&mut self, now: u64, link: Link, datagram: &Datagram) -> Option<u64> {
+        let Some(bottleneck) = self.bottleneck else { return Some(now) };
+        let pair = (datagram.from, datagram.to);
+        let shared_link = self.shared_links.entry(pair).or_insert_with(|| SharedLink::new(bottleneck, now));
+        shared_link.transmit(now, datagram.bytes.len() as u64, 2 * link.delay_us * 1000)
     }
 
     fn happens(&mut self, permille: u16) -> bool {
@@ -266,6 +308,21 @@ mod tests {
         let long = Datagram { bytes: vec![0; 3], ..datagram(1, 2, 0) };
         assert_eq!(network.send(0, long), Delivery::TooLong);
         assert_eq!(network.send(0, Datagram { bytes: vec![0; 2], ..datagram(1, 2, 0) }), Delivery::Arrives(MS));
+    }
+
+    #[test]
+    fn each_direction_has_its_own_bottleneck_also_after_healing() {
+        let mut network = Network::new(1);
+        let kb_per_s = std::num::NonZeroU64::MIN;
+        network.set_bottleneck(Some(Bottleneck { kb_per_s, buffer_ms: 1, competing_flows: 0 }));
+        network.heal();
+        network.set_default_link(STEADY);
+
+        assert_eq!(network.send(0, datagram(1, 2, 0)), Delivery::Arrives(2 * MS));
+        assert_eq!(network.send(0, datagram(1, 2, 1)), Delivery::Arrives(3 * MS));
+        assert_eq!(network.send(0, datagram(1, 2, 2)), Delivery::Overflow);
+        assert_eq!(network.send(0, datagram(2, 1, 3)), Delivery::Arrives(2 * MS));
+        assert_eq!(network.overflows(), 1);
     }
 
     #[test]

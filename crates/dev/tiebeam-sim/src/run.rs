@@ -11,6 +11,7 @@ use tracing::Level;
 pub use crate::faults::JOINED_NANOS_MAX;
 use crate::faults::{self, Fault};
 use crate::log::Log;
+use crate::network::Bottleneck;
 use crate::node_context::{NodeContext, random_in};
 use crate::simulation::{SECOND, Simulation, Work, run_simulated};
 use crate::workload::{self, FinalState, Workload, WorkloadSet};
@@ -36,6 +37,8 @@ pub struct Plan {
     pub level: Level,
     /// The workloads to run.
     pub workload_set: WorkloadSet,
+    /// The bottleneck of each link throughout the run. Without one, the bandwidth is unlimited.
+    pub bottleneck: Option<Bottleneck>,
 }
 
 impl Plan {
@@ -53,6 +56,7 @@ impl Plan {
             quiet_s: 30,
             level: Level::INFO,
             workload_set: WorkloadSet::Cluster,
+            bottleneck: None,
         }
     }
 
@@ -78,7 +82,7 @@ impl Plan {
 const FINISHED_NANOS_MAX: u64 = 180 * SECOND;
 
 /// The result of a run.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Outcome {
     /// The first violated invariant, if any.
     pub failure: Option<String>,
@@ -86,6 +90,8 @@ pub struct Outcome {
     pub log: Log,
     /// How long after healing all nodes saw each other without interruption, in nanoseconds.
     pub joined_after: Option<u64>,
+    /// How many datagrams the full buffers of bottlenecks have dropped.
+    pub overflows: u64,
 }
 
 /// Runs one seed on a thread of its own.
@@ -102,12 +108,15 @@ fn simulate(plan: Plan) -> Outcome {
     let work = begin(&workloads);
     let mut simulation = match Simulation::with_roles(plan.seed, plan.nodes, plan.cores, plan.level, work) {
         Ok(simulation) => simulation.with_spares(plan.spares).with_zones(plan.zones),
-        Err(error) => return Outcome { failure: Some(error.to_string()), log: Log::default(), joined_after: None },
+        Err(error) => return Outcome { failure: Some(error.to_string()), ..Outcome::default() },
     };
+    simulation.network(|network| network.set_bottleneck(plan.bottleneck));
+
     let joined_after = run_phases(plan, &mut simulation, &workloads);
+    let overflows = simulation.network(|network| network.overflows());
     let env = Arc::clone(simulation.env());
     drop(simulation);
-    Outcome { failure: env.failure(), log: env.take_log(), joined_after }
+    Outcome { failure: env.failure(), log: env.take_log(), joined_after, overflows }
 }
 
 /// Returns how long a piece of work on a blocking thread takes: mostly no time, otherwise up to 64 ms.
