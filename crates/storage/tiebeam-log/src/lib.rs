@@ -103,6 +103,8 @@ pub use lag::REPLICA_LAG_MAX;
 pub use message::COMMAND_BYTES_MAX;
 pub use raft_logging::show_raft_log;
 pub use starts::{SECOND_FOUNDING_FILE, STARTS_FILE, Starts};
+#[doc(hidden)]
+pub use state_machine::CommandSequence;
 pub use state_machine::{NeededLog, RestoreError, StateMachine, UnknownCommand};
 pub use stored::StoredState;
 pub use transport::{

@@ -20,6 +20,20 @@ pub enum NeededLog {
     From(u64),
 }
 
+/// The place of a command among those of its sender, who may have several in flight.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[expect(clippy::exhaustive_structs, reason = "state machines construct it")]
+pub struct CommandSequence {
+    /// The id by which the state machine knows the sender.
+    pub sender: i64,
+    /// Counts the starts of the sender. Commands of different epochs have no order.
+    pub epoch: i16,
+    /// The sequence number with which the command begins.
+    pub first: u32,
+    /// The one with which the sender's next command begins.
+    pub next: u32,
+}
+
 /// The state of a group, to which its log is applied.
 ///
 /// The state and the replies must depend on the log alone: on no clock, random number or hash-map order. Two replicas
@@ -72,6 +86,21 @@ pub trait StateMachine: Send + Sync + 'static {
     fn prepare(&self, command: Bytes, version: ClusterVersion, clock: &ClusterClock) -> Result<Bytes, Bytes> {
         let _ = clock;
         self.admit(&command, version).map(|()| command)
+    }
+
+    /// Returns the sequence of a client's `command`, by which the leader puts commands in order that have overtaken
+    /// each other. That can fail, so [`StateMachine::apply`] must check the order too. Default: it has none.
+    #[doc(hidden)]
+    fn sequence(&self, command: &Bytes) -> Option<CommandSequence> {
+        let _ = command;
+        None
+    }
+
+    /// Returns whether the leader should hold a command with `sequence`, because the one before it isn't applied.
+    #[doc(hidden)]
+    fn awaits_predecessor(&self, sequence: CommandSequence) -> bool {
+        let _ = sequence;
+        false
     }
 
     /// Answers the read `request` from the applied state, on the leader. Must not change replicated state.
@@ -161,6 +190,8 @@ pub(crate) type IsPeeked = fn(&[u8]) -> bool;
 pub(crate) trait AnyStateMachine: Any + Send + Sync {
     fn try_apply(&mut self, term: u64, index: u64, command: &Bytes) -> Result<Bytes, UnknownCommand>;
     fn prepare(&self, command: Bytes, version: ClusterVersion, clock: &ClusterClock) -> Result<Bytes, Bytes>;
+    fn sequence(&self, command: &Bytes) -> Option<CommandSequence>;
+    fn awaits_predecessor(&self, sequence: CommandSequence) -> bool;
     fn query(&self, request: &[u8]) -> Bytes;
     fn peek(&self, request: &[u8]) -> Option<Bytes>;
     fn peek_version(&self) -> Option<u64>;
@@ -183,6 +214,14 @@ impl<S: StateMachine> AnyStateMachine for S {
 
     fn prepare(&self, command: Bytes, version: ClusterVersion, clock: &ClusterClock) -> Result<Bytes, Bytes> {
         StateMachine::prepare(self, command, version, clock)
+    }
+
+    fn sequence(&self, command: &Bytes) -> Option<CommandSequence> {
+        StateMachine::sequence(self, command)
+    }
+
+    fn awaits_predecessor(&self, sequence: CommandSequence) -> bool {
+        StateMachine::awaits_predecessor(self, sequence)
     }
 
     fn query(&self, request: &[u8]) -> Bytes {

@@ -39,6 +39,7 @@ use crate::group::quiesce::Activity;
 use crate::group::raft_slot::{Raft, RaftSlot};
 use crate::group::read_rounds::ReadRounds;
 use crate::group::recovery::Recovery;
+use crate::group::sequencer::Sequencer;
 use crate::group::status::{GroupStatus, Holders, Leadership, Term};
 use crate::group::timers::ElectionTimer;
 use crate::heartbeats::PendingReads;
@@ -147,6 +148,8 @@ pub(crate) struct Replica {
     pub(super) proposal_batcher: ProposalBatcher,
     /// Takes proposals before the state machine sees them.
     pub(super) interceptor: ProposalBatcher,
+    /// Puts the proposals of each sender in order.
+    pub(super) sequencer: Sequencer,
     /// Whether it has caught up with its group since it was opened.
     pub(super) has_caught_up: AtomicBool,
     /// When entries were committed, from which [`Replica::lag`] follows.
@@ -223,6 +226,7 @@ impl Replica {
             read_rounds: ReadRounds::default(),
             proposal_batcher: ProposalBatcher::default(),
             interceptor: ProposalBatcher::default(),
+            sequencer: Sequencer::new(),
             has_caught_up: AtomicBool::new(false),
             commit_history: Mutex::default(),
         }

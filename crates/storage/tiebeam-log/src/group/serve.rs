@@ -251,6 +251,8 @@ impl Replica {
             Err(command) => command,
         };
 
+        let sequence = self.wait_for_predecessor(&command).await;
+
         let transport = &self.parts.transport;
         let prepared = self.shared.read().prepare(command, transport.cluster_version(), &transport.clock());
         let command = match prepared {
@@ -264,7 +266,7 @@ impl Replica {
 
         match self.proposal_batcher.try_batch(command) {
             Ok(reply) => reply.await.map_or_else(GroupReply::Unavailable, GroupReply::Done),
-            Err(command) => reply_of(self.propose(command).await),
+            Err(command) => reply_of(self.propose_in_sequence(command, sequence).await),
         }
     }
 
