@@ -117,6 +117,15 @@ fn first_batch(bytes: &[u8]) -> Option<(Range<Offset>, &[u8])> {
     Some((base..base.advance(u64::from(last) + 1), rest))
 }
 
+/// Returns the producer of a batch and the number of offsets that it takes, by its header alone. Returns none if the
+/// header is incomplete or names no producer.
+pub(crate) fn claimed_producer(batch: &[u8]) -> Option<(ProducerStamp, u64)> {
+    let header = batch.get(..BATCH_HEADER_BYTES)?;
+    let stamp = producer(header).ok()??;
+    let last_delta = u32::from_be_bytes(array(header, at::LAST_OFFSET_DELTA));
+    Some((stamp, u64::from(last_delta) + 1))
+}
+
 /// Splits several batches by their headers alone. Returns each with the number of offsets that it takes.
 pub(crate) fn split_batches(mut bytes: Bytes) -> Result<Vec<(u32, Bytes)>, BatchError> {
     let mut batches = Vec::new();

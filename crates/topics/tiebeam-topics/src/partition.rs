@@ -58,6 +58,7 @@ mod produce;
 mod producer_states;
 mod producers;
 mod queues;
+mod sequence;
 mod snapshot;
 mod tail;
 mod transactions;
@@ -68,7 +69,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use tiebeam_log::{
-    ExternalData, Founding, GroupConfig, NeededLog, RestoreError, Snapshots, StateMachine, UnknownCommand,
+    CommandSequence, ExternalData, Founding, GroupConfig, NeededLog, RestoreError, Snapshots, StateMachine,
+    UnknownCommand,
 };
 use tiebeam_wire::ClusterVersion;
 use tiebeam_world::{ClusterClock, lock};
@@ -518,6 +520,15 @@ impl StateMachine for Partition {
 
     fn prepare(&self, command: Bytes, version: ClusterVersion, clock: &ClusterClock) -> Result<Bytes, Bytes> {
         admission::prepare(self, command, version, clock)
+    }
+
+    fn sequence(&self, command: &Bytes) -> Option<CommandSequence> {
+        sequence::of(command)
+    }
+
+    fn awaits_predecessor(&self, sequence: CommandSequence) -> bool {
+        // A full partition has refused the predecessor, and the producer is to learn that without delay.
+        self.producers.is_ahead(sequence) && !self.is_halted() && self.lack_of_room().is_none()
     }
 
     fn query(&self, request: &[u8]) -> Bytes {

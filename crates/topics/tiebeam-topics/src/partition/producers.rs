@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
+use tiebeam_log::CommandSequence;
 use tiebeam_wire::codec;
 
 use super::command::{AppendReply, OpenReply, Opened};
@@ -12,7 +13,7 @@ use super::name::is_name;
 use crate::Offset;
 use crate::batch::{ProducerStamp, SEQUENCE_MODULUS};
 
-/// Batches of each producer whose offsets are remembered; Kafka's clients have at most this many in flight.
+/// Batches of each producer whose offsets are remembered; a producer has at most this many in flight.
 pub const RECENT_BATCHES: usize = 5;
 
 /// The most producers of a partition; more can't be opened.
@@ -177,6 +178,14 @@ impl Producers {
         let producer = self.by_id.get(&stamp.id).filter(|producer| producer.epoch == stamp.epoch)?;
         let reply = producer.check_sequence(stamp.base_sequence, records).err();
         reply.filter(|reply| matches!(reply, AppendReply::Duplicate { .. }))
+    }
+
+    /// Returns whether records are missing between the stored ones of a producer and those of `sequence`.
+    pub(super) fn is_ahead(&self, sequence: CommandSequence) -> bool {
+        let producer = self.by_id.get(&sequence.sender).filter(|producer| producer.epoch == sequence.epoch);
+        producer.is_some_and(|producer| {
+            matches!(producer.check_sequence(sequence.first as i32, 1), Err(AppendReply::OutOfOrder { .. }))
+        })
     }
 
     /// Returns the last batches of a producer; `None` if it is unknown.
