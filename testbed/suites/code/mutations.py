@@ -24,6 +24,8 @@ MUTATIONS = [
     ("trust-copied-directory", "a copy of a core's directory votes beside the original", "tiebeam-log", "copy_takes_no_part_until_both_other_voters_admit_it"),
     ("read-without-majority", "a leader answers reads without asking a majority", "tiebeam-log", "leader_that_is_cut_off_answers_no_reads"),
     ("forget-sequence", "a partition forgets what a producer has sent", "tiebeam-topics", "records_are_kept_once_and_in_order_though_answers_are_lost"),
+    ("drop-open-batch", "a producer drops one of several batches in flight", "tiebeam-topics", "batches_that_have_overtaken_another_are_repeated_in_order"),
+    ("reorder-open-batches", "a producer repeats its batches in the wrong order", "tiebeam-topics", "batches_that_have_overtaken_another_are_repeated_in_order"),
     ("segment-without-sync", "the log is purged before its records are on the disk in segments", "tiebeam-topics", "power_loss_at_every_moment_of_a_migration_keeps_the_records"),
     ("snapshot-without-segments", "a replica continues from a snapshot without its records", "tiebeam-topics", "lagging_replica_copies_the_segments_at_its_rate_before_it_continues"),
     ("commit-without-state", "a consumer's offset is committed without its state", "tiebeam-topics", "each_record_counts_once_though_two_consumers_run"),

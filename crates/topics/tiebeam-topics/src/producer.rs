@@ -1,8 +1,9 @@
 //! Sends records to a topic. Each is stored once, in order within its partition, also if connections and nodes fail.
 //!
-//! Each partition has a task that sends one batch at a time. Meanwhile records are collected for the next batch, so
-//! slow partitions get large batches. A batch that got no answer is sent again, with the same producer id, epoch and
-//! sequence, until the partition has answered; the partition recognises repetitions.
+//! Each partition has a task that keeps up to five batches in flight. Meanwhile records are collected for the next
+//! batch, so slow partitions get large batches. A batch that got no answer is sent again, with the same producer id,
+//! epoch and sequence, until the partition has answered. The partition recognises repetitions, and stores a batch only
+//! after the one before it.
 //!
 //! A producer that restarts under its name continues its sequence. If it is deterministic, it asks
 //! [`Producer::appended`] how many of its records a partition holds, and skips as many.
@@ -29,11 +30,13 @@
 //! | no answer, and the topic was deleted or has begun again | stops writing to the partition |
 //! | `Fenced` | stops writing to the partition: another process has its name |
 //! | the partition was recovered from a lost majority | stops writing to it, since acknowledged records may be missing |
-//! | `OutOfOrder`, `Invalid` | stops writing to the partition: continuing would hide that their states differ |
+//! | `OutOfOrder` for a batch that has overtaken another | sends it and all later ones again |
+//! | any other `OutOfOrder`, `Invalid` | stops writing to the partition, since their states may differ |
 
 mod buffer;
 mod partition_sender;
 mod rules;
+mod window;
 
 use std::fmt;
 use std::sync::Arc;

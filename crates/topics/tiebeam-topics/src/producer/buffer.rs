@@ -1,4 +1,4 @@
-//! The records for a partition that wait while the batch before them is sent.
+//! The records for a partition that wait to be sent.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -149,16 +149,28 @@ impl Buffer {
         waiting.total
     }
 
+    /// Waits until there is a record.
+    pub(super) async fn until_record(&self) {
+        self.until(|waiting| waiting.records > 0).await;
+    }
+
+    /// Waits until the first batch is full.
+    pub(super) async fn until_full(&self) {
+        self.until(|waiting| self.is_full(waiting)).await;
+    }
+
     /// Waits until the first batch is full or has a record that is due.
-    pub(super) async fn due(&self) {
-        loop {
-            {
-                let waiting = self.lock();
-                let is_full = waiting.batches.len() > 1 || waiting.records >= self.full_records();
-                if is_full || waiting.total - (waiting.records as u64) < waiting.due_total {
-                    return;
-                }
-            }
+    pub(super) async fn until_due(&self) {
+        let is_due = |waiting: &Waiting| waiting.total - (waiting.records as u64) < waiting.due_total;
+        self.until(|waiting| self.is_full(waiting) || is_due(waiting)).await;
+    }
+
+    fn is_full(&self, waiting: &Waiting) -> bool {
+        waiting.batches.len() > 1 || waiting.records >= self.full_records()
+    }
+
+    async fn until(&self, is_reached: impl Fn(&Waiting) -> bool) {
+        while !is_reached(&self.lock()) {
             self.is_filled.notified().await;
         }
     }

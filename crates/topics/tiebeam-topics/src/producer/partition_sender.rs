@@ -1,11 +1,13 @@
-//! Sends the records of one producer to one partition, with a buffer and a task that sends it batch by batch.
+//! Sends the records of one producer to one partition, with a buffer and a task that sends its batches.
 //!
 //! Callers put records into the [`Buffer`] through a [`PartitionSender`]. Its task, the [`Worker`], opens the producer
-//! in the partition and then sends one batch at a time. Each batch has a *stamp*: the producer's id, its epoch, and the
-//! number of records that it has appended before. The partition recognises a repeated stamp, so the worker can send a
-//! batch again until it is answered.
+//! in the partition and then moves batches from the buffer to its [`Window`]. Each batch has a *stamp*: the producer's
+//! id, its epoch, and the number of its records before the batch. The partition recognises a repeated stamp and refuses
+//! one that leaves a gap, so the worker can send batches again until they are answered.
 //!
-//! The worker's methods call each other in this order, and each deals with one kind of failure:
+//! The worker alternates between two states. First it sends the oldest batch alone, until that is stored. Then it keeps
+//! the whole window in flight (`send_pipelined`), until a batch fails. So only a batch that is alone is retried, by
+//! these methods. They call each other in this order, and each deals with one kind of failure:
 //!
 //! | Method | Failure | Reaction |
 //! |---|---|---|
@@ -22,6 +24,8 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::StreamExt;
+use futures::stream::FuturesOrdered;
 use serde::de::DeserializeOwned;
 use tiebeam_log::{Client, ClientError, Route};
 use tiebeam_wire::{ClusterVersion, Instant};
@@ -31,9 +35,10 @@ use tracing::Instrument as _;
 
 use super::buffer::{Buffer, Closed, Unsent};
 use super::rules::Rules;
+use super::window::{OpenBatch, Window};
 use super::{ProducerConfig, ProducerCounters, ProducerError};
 use crate::Offset;
-use crate::batch::{Compression, ProducerStamp, Record, RecordBatch, SEQUENCE_MODULUS};
+use crate::batch::{Compression, ProducerStamp, Record, RecordBatch};
 use crate::partition::{
     AppendReply, Command, Full, OpenReply, Opened, TEMPORARY_PREFIX, append, append_checked, decode_reply,
 };
@@ -182,6 +187,15 @@ enum NoAnswer {
     LeaderBehind,
 }
 
+/// Why the worker goes back to sending one batch alone.
+#[derive(Debug, thiserror::Error)]
+enum Interruption {
+    #[error(transparent)]
+    NoAnswer(NoAnswer),
+    #[error(transparent)]
+    Refusal(ProducerError),
+}
+
 impl Worker {
     /// Sends batches until that fails, and then reports the error to all callers.
     async fn run(self) {
@@ -205,32 +219,98 @@ impl Worker {
         self.progress.closed().await;
     }
 
-    /// Opens the producer, and stores the buffer's batches one after the other.
+    /// Opens the producer, and stores the buffer's batches in their order.
     async fn send_batches(&self) -> Result<Infallible, ProducerError> {
-        let mut opened = self.open().await?;
+        let opened = self.open().await?;
         self.progress.send_modify(|progress| progress.appended = Some(opened.appended));
 
+        let mut window = Window::new(opened);
         let mut version = KnownVersion::default();
         loop {
-            let Unsent { builder, receipts, room } = self.buffer.take().await;
-            let linger = *lock(&self.context.linger);
-            let linger_until = (!linger.is_zero()).then(|| tiebeam_world::now() + linger);
+            if window.is_empty() {
+                let unsent = self.next_batch(&window).await;
+                window.push(unsent, tiebeam_world::now());
+            }
 
-            let batch = builder.build(Some(next_stamp(opened))).expect("a batch begins with a record");
-            let records = u64::from(batch.records_count());
-            let base_offset = self.store(batch, &mut opened, &mut version).await?;
-            opened.appended += records;
+            let sent = tiebeam_world::now();
+            let base_offset = self.store(&mut window, &mut version).await?;
+            self.acknowledge(window.pop(tiebeam_world::now().since(sent)), base_offset)?;
 
-            self.send_receipts(receipts, base_offset)?;
-            self.progress.send_modify(|progress| progress.acknowledged += records);
-            // Only now may callers use the batch's bytes for other records.
-            drop(room);
-
-            if let Some(until) = linger_until {
-                // At the timeout, the next batch has what there is.
-                let _ = tiebeam_world::timeout(until.since(tiebeam_world::now()), self.buffer.due()).await;
+            // Before version 3, `store` has to ask for the version now and then.
+            if version.is_v3 {
+                self.send_pipelined(&mut window).await?;
             }
         }
+    }
+
+    /// Keeps the open batches and further ones in flight. Returns when the oldest one has to be repeated.
+    async fn send_pipelined(&self, window: &mut Window) -> Result<(), ProducerError> {
+        let mut requests = FuturesOrdered::new();
+        let interruption = loop {
+            for batch in window.batches().skip(requests.len()) {
+                requests.push_back(self.send_once(batch.clone()));
+            }
+
+            let (answer, round_trip) = tokio::select! {
+                biased;
+                Some(answered) = requests.next() => answered,
+                unsent = self.next_batch(window), if window.has_room() => {
+                    window.push(unsent, tiebeam_world::now());
+                    continue;
+                }
+            };
+
+            let reply = match answer {
+                Ok(reply) => self.decode(&reply)?,
+                Err(error) => {
+                    self.prepare_retry(&error, 0)?;
+                    break Interruption::NoAnswer(error);
+                }
+            };
+            match self.interpret(reply, window.first_stamp()) {
+                Ok(base_offset) => self.acknowledge(window.pop(round_trip), base_offset)?,
+                Err(error @ (ProducerError::Fenced { .. } | ProducerError::Refused { .. })) => return Err(error),
+                Err(error) => break Interruption::Refusal(error),
+            }
+        };
+
+        tracing::debug!(
+            topic = self.topic,
+            partition = self.partition,
+            %interruption,
+            batches = window.batches().count(),
+            "batch in flight has failed, sending all open ones again"
+        );
+
+        // A request that is still under way could store a batch whose repetition is refused.
+        while requests.next().await.is_some() {}
+        window.apply_mutations();
+        Ok(())
+    }
+
+    /// Waits until the buffer's first batch is to be sent, and takes it. Cancel safe.
+    async fn next_batch(&self, window: &Window) -> Unsent {
+        self.buffer.until_record().await;
+
+        // At each timeout, the batch has what there is.
+        let linger = window.time_left(*lock(&self.context.linger), tiebeam_world::now());
+        if !linger.is_zero() {
+            let _ = tiebeam_world::timeout(linger, self.buffer.until_due()).await;
+        }
+        let pause = window.time_left(window.partial_batch_interval(), tiebeam_world::now());
+        if !pause.is_zero() {
+            let _ = tiebeam_world::timeout(pause, self.buffer.until_full()).await;
+        }
+
+        self.buffer.take().await
+    }
+
+    /// Makes one attempt to append `batch`. Returns the answer, and how long it took.
+    async fn send_once(&self, batch: RecordBatch) -> (Result<Bytes, NoAnswer>, Duration) {
+        let sent = tiebeam_world::now();
+        let command = self.encode(batch).await;
+        let answer = self.attempt(command).await;
+        (answer, tiebeam_world::now().since(sent))
     }
 
     /// Registers the producer in the partition. That fences all earlier openings of its name.
@@ -252,6 +332,20 @@ impl Worker {
         }
     }
 
+    /// Reports that a batch is stored at `base_offset`.
+    fn acknowledge(&self, stored: OpenBatch, base_offset: Option<Offset>) -> Result<(), ProducerError> {
+        let OpenBatch { batch, receipts, room } = stored;
+        let records = u64::from(batch.records_count());
+        self.context.batches.fetch_add(1, Ordering::Relaxed);
+        self.context.records.fetch_add(records, Ordering::Relaxed);
+
+        self.send_receipts(receipts, base_offset)?;
+        self.progress.send_modify(|progress| progress.acknowledged += records);
+        // Only now may callers use the batch's bytes for other records.
+        drop(room);
+        Ok(())
+    }
+
     /// Tells the callers that wait for it the offset of their record. Each receipt has the record's number in the
     /// batch.
     fn send_receipts(
@@ -260,7 +354,7 @@ impl Worker {
         base_offset: Option<Offset>,
     ) -> Result<(), ProducerError> {
         for (number, receipt) in receipts {
-            // Not expected, since the partition remembers the offsets of more batches than a sender has in flight.
+            // Not expected, since the partition remembers the offsets of as many batches as a window holds.
             let Some(base_offset) = base_offset else {
                 return Err(self.refused("a repeated batch was acknowledged without its offset".to_owned()));
             };
@@ -270,49 +364,39 @@ impl Worker {
         Ok(())
     }
 
-    /// Appends `batch`, which has the next stamp of `opened`. Returns its offset as [`Worker::append`] does.
+    /// Appends the oldest batch of `window`. Returns its offset as [`Worker::interpret`] does.
     ///
     /// A partition that was recovered from a lost majority has forgotten the producer's id. If the producer may outlast
-    /// that, `opened` gets a new id, and the batch is sent again with it.
-    async fn store(
-        &self,
-        mut batch: RecordBatch,
-        opened: &mut Opened,
-        version: &mut KnownVersion,
-    ) -> Result<Option<Offset>, ProducerError> {
-        let records = u64::from(batch.records_count());
+    /// that, all open batches get a new id, and the oldest one is sent again with it.
+    async fn store(&self, window: &mut Window, version: &mut KnownVersion) -> Result<Option<Offset>, ProducerError> {
         loop {
+            let batch = window.batches().next().expect("the caller has put a batch into the window").clone();
             let command = if version.is_v3(&self.context).await {
-                self.encode(batch.clone()).await
+                self.encode(batch).await
             } else {
                 self.encode_before_v3(&batch, version)?
             };
 
+            let stamp = window.first_stamp();
             let may_continue = self.context.outlasts_recovery.load(Ordering::Relaxed);
-            let expired = match self.append_when_room(&command, next_stamp(*opened), records).await {
+            let expired = match self.append_when_room(&command, stamp).await {
                 Err(error @ ProducerError::Expired { .. }) if may_continue => error,
                 outcome => return outcome,
             };
 
-            let mut reopened = self.open().await?;
-            if reopened.producer_id == opened.producer_id {
+            let reopened = self.open().await?;
+            if reopened.producer_id == stamp.id {
                 // The same stamp would be refused again.
                 return Err(expired);
             }
-            let has_survived = reopened.epoch == opened.epoch && reopened.appended == opened.appended + records;
-            if has_survived {
-                // With its former sequence the batch counts as a repetition, and gets its offset.
-                reopened.appended = opened.appended;
-            }
+
+            let has_survived = window.reopen(reopened);
             tracing::debug!(
                 topic = self.topic,
                 partition = self.partition,
                 has_survived,
-                "partition has forgotten the producer, sending the batch again under a new id"
+                "partition has forgotten the producer, sending the open batches again under a new id"
             );
-
-            *opened = reopened;
-            batch = batch.with_producer(Some(next_stamp(reopened)));
         }
     }
 
@@ -344,15 +428,10 @@ impl Worker {
     }
 
     /// As [`Worker::append`], and repeats the batch while the partition is full.
-    async fn append_when_room(
-        &self,
-        command: &Bytes,
-        stamp: ProducerStamp,
-        records: u64,
-    ) -> Result<Option<Offset>, ProducerError> {
+    async fn append_when_room(&self, command: &Bytes, stamp: ProducerStamp) -> Result<Option<Offset>, ProducerError> {
         let mut attempt = 0;
         loop {
-            let error = match self.append(command.clone(), stamp, records).await {
+            let error = match self.append(command.clone(), stamp).await {
                 Err(error @ ProducerError::Full { .. }) if !self.context.stops_when_full.load(Ordering::Relaxed) => {
                     error
                 }
@@ -380,82 +459,85 @@ impl Worker {
         }
     }
 
-    /// Proposes the append `command`, and interprets the partition's reply. Returns the offset of the batch's first
-    /// record; `None` for a repetition whose offset the partition no longer knows.
-    async fn append(
-        &self,
-        command: Bytes,
-        stamp: ProducerStamp,
-        records: u64,
-    ) -> Result<Option<Offset>, ProducerError> {
+    /// Proposes the append `command` until it is answered. Returns the offset as [`Worker::interpret`] does.
+    async fn append(&self, command: Bytes, stamp: ProducerStamp) -> Result<Option<Offset>, ProducerError> {
+        let reply = self.propose(command).await?;
+        self.interpret(reply, stamp)
+    }
+
+    /// Interprets the reply to the batch with `stamp`. Returns the offset of the batch's first record; `None` for a
+    /// repetition whose offset the partition no longer knows.
+    fn interpret(&self, reply: AppendReply, stamp: ProducerStamp) -> Result<Option<Offset>, ProducerError> {
         let producer = || self.context.name.clone();
         let partition = self.partition;
 
-        let base_offset = match self.propose(command).await? {
-            AppendReply::Appended { base_offset } => Some(base_offset),
+        match reply {
+            AppendReply::Appended { base_offset } => Ok(Some(base_offset)),
             AppendReply::Duplicate { base_offset } => {
                 tracing::debug!(topic = self.topic, partition, ?stamp, ?base_offset, "batch was stored before");
                 self.context.duplicates.fetch_add(1, Ordering::Relaxed);
-                base_offset
+                Ok(base_offset)
             }
             // The partition names this epoch for an id that it no longer knows.
-            AppendReply::Fenced { epoch: i16::MAX } => {
-                return Err(ProducerError::Expired { producer: producer(), partition });
-            }
-            AppendReply::Fenced { .. } => return Err(ProducerError::Fenced { producer: producer(), partition }),
+            AppendReply::Fenced { epoch: i16::MAX } => Err(ProducerError::Expired { producer: producer(), partition }),
+            AppendReply::Fenced { .. } => Err(ProducerError::Fenced { producer: producer(), partition }),
             AppendReply::OutOfOrder { expected } => {
                 let sent = stamp.base_sequence;
-                return Err(ProducerError::OutOfOrder { producer: producer(), partition, expected, sent });
+                Err(ProducerError::OutOfOrder { producer: producer(), partition, expected, sent })
             }
             AppendReply::Invalid { reason } if Full::of(&reason).is_some() => {
-                return Err(ProducerError::Full { partition, reason });
+                Err(ProducerError::Full { partition, reason })
             }
-            AppendReply::Invalid { reason } => return Err(self.refused(reason)),
-        };
-
-        self.context.batches.fetch_add(1, Ordering::Relaxed);
-        self.context.records.fetch_add(records, Ordering::Relaxed);
-        Ok(base_offset)
+            AppendReply::Invalid { reason } => Err(self.refused(reason)),
+        }
     }
 
     /// Proposes `command` until it is answered. It may be applied more than once, and all commands are idempotent.
     async fn propose<T: DeserializeOwned>(&self, command: Bytes) -> Result<T, ProducerError> {
-        let ProducerConfig { attempt_timeout, retry, .. } = self.context.config;
         let mut attempt = 0;
         loop {
-            let error = match self.context.client.propose(&self.route, command.clone(), attempt_timeout).await {
-                Ok(reply) if reply.is_empty() => NoAnswer::LeaderBehind,
-                Ok(reply) => {
-                    return decode_reply(&reply)
-                        .map_err(|error| self.refused(format!("reply can't be decoded: {error}")));
-                }
-                Err(error) => NoAnswer::Client(error),
-            };
-
-            if self.context.rules.known().is_gone {
-                let reason = "its topic was deleted, or has lost its records in memory; hint: open a new producer";
-                return Err(self.refused(reason.to_owned()));
+            match self.attempt(command.clone()).await {
+                Ok(reply) => return self.decode(&reply),
+                Err(error) => self.prepare_retry(&error, attempt)?,
             }
 
-            if self.context.may_warn() {
-                tracing::warn!(%error, partition = self.partition, attempt, "no answer, sending again");
-            } else {
-                tracing::debug!(topic = self.topic, partition = self.partition, %error, attempt, "still no answer");
-            }
-            self.context.retries.fetch_add(1, Ordering::Relaxed);
-            tiebeam_world::sleep(retry.delay(attempt, tiebeam_world::random())).await;
+            tiebeam_world::sleep(self.context.config.retry.delay(attempt, tiebeam_world::random())).await;
             attempt = attempt.saturating_add(1);
         }
+    }
+
+    /// Looks for the leader and waits for its reply to `command`, within the time of one attempt.
+    async fn attempt(&self, command: Bytes) -> Result<Bytes, NoAnswer> {
+        match self.context.client.propose(&self.route, command, self.context.config.attempt_timeout).await {
+            Ok(reply) if reply.is_empty() => Err(NoAnswer::LeaderBehind),
+            Ok(reply) => Ok(reply),
+            Err(error) => Err(NoAnswer::Client(error)),
+        }
+    }
+
+    /// Logs and counts that a command is sent again. Fails instead if the partition will never answer.
+    fn prepare_retry(&self, error: &NoAnswer, attempt: u32) -> Result<(), ProducerError> {
+        if self.context.rules.known().is_gone {
+            let reason = "its topic was deleted, or has lost its records in memory; hint: open a new producer";
+            return Err(self.refused(reason.to_owned()));
+        }
+
+        if self.context.may_warn() {
+            tracing::warn!(%error, partition = self.partition, attempt, "no answer, sending again");
+        } else {
+            tracing::debug!(topic = self.topic, partition = self.partition, %error, attempt, "still no answer");
+        }
+        self.context.retries.fetch_add(1, Ordering::Relaxed);
+        Ok(())
+    }
+
+    fn decode<T: DeserializeOwned>(&self, reply: &[u8]) -> Result<T, ProducerError> {
+        decode_reply(reply).map_err(|error| self.refused(format!("reply can't be decoded: {error}")))
     }
 
     fn refused(&self, reason: String) -> ProducerError {
         ProducerError::Refused { producer: self.context.name.clone(), partition: self.partition, reason }
     }
-}
-
-/// Returns the stamp of the producer's next batch. Its sequence is the number of records that were appended before.
-const fn next_stamp(Opened { producer_id, epoch, appended }: Opened) -> ProducerStamp {
-    ProducerStamp { id: producer_id, epoch, base_sequence: (appended % SEQUENCE_MODULUS) as i32 }
 }
 
 /// What a sender knows about the cluster's version. Asking takes a request, if the program isn't a node.

@@ -8,6 +8,7 @@ mod consumer;
 mod fetch;
 mod forwarding;
 mod mesh;
+mod pipelining;
 mod power;
 mod producer;
 #[cfg(feature = "protobuf")]

@@ -28,7 +28,8 @@ async fn records_are_kept_once_and_in_order_though_answers_are_lost() {
     assert_eq!(counters.records, 300);
     assert!(counters.duplicates > 0, "no answer was lost: {counters:?}");
     assert_eq!(producer.counters().records, 300);
-    assert_eq!(producer.counters().duplicates, counters.duplicates);
+    // With several requests in flight, the answer to a repetition can be lost too.
+    assert!((1..=counters.duplicates).contains(&producer.counters().duplicates));
 }
 
 /// Fails if a refusal ends the producer, or makes it lose or repeat a record.
