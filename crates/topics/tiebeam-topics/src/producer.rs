@@ -71,7 +71,8 @@ pub struct ProducerConfig {
     /// Bytes of records, of all partitions together, that wait unacknowledged; then [`Producer::send`] waits. Default
     /// 16 MiB. Raised to `batch_bytes_max` if lower.
     pub buffer_bytes_max: u32,
-    /// How long one attempt looks for the leader and waits for its answer. Default 10 s.
+    /// How long one attempt looks for the leader and waits for its answer. It goes on while a leader confirms that it
+    /// works on the batch. Default 10 s.
     pub attempt_timeout: Duration,
     /// The pause between attempts. Default from 50 ms up to 2 s.
     pub retry: Backoff,

@@ -506,9 +506,9 @@ impl Worker {
         }
     }
 
-    /// Looks for the leader and waits for its reply to `command`, within the time of one attempt.
+    /// Looks for the leader and waits for its reply to `command`, beyond the time of an attempt only while it works.
     async fn attempt(&self, command: Bytes) -> Result<Bytes, NoAnswer> {
-        match self.context.client.propose(&self.route, command, self.context.config.attempt_timeout).await {
+        match self.context.client.propose_patiently(&self.route, command, self.context.config.attempt_timeout).await {
             Ok(reply) if reply.is_empty() => Err(NoAnswer::LeaderBehind),
             Ok(reply) => Ok(reply),
             Err(error) => Err(NoAnswer::Client(error)),
