@@ -3,6 +3,8 @@
 
 mod attack;
 mod chain;
+#[cfg(target_os = "linux")]
+mod dual_stack;
 mod hosted;
 mod incoming;
 mod join;

@@ -20,11 +20,16 @@ pub(crate) struct ClosedPort {
 #[cfg(target_os = "linux")]
 pub(super) fn enable(socket: &UdpSocket) -> io::Result<()> {
     use nix::sys::socket::{setsockopt, sockopt};
-    match socket.local_addr()? {
-        SocketAddr::V4(_) => setsockopt(socket, sockopt::Ipv4RecvErr, &true),
-        SocketAddr::V6(_) => setsockopt(socket, sockopt::Ipv6RecvErr, &true),
+
+    if socket.local_addr()?.is_ipv4() {
+        return Ok(setsockopt(socket, sockopt::Ipv4RecvErr, &true)?);
     }
-    .map_err(io::Error::from)
+
+    // Reports from IPv4 peers need this option on an IPv6 socket too. They then arrive with mapped addresses.
+    if let Err(error) = setsockopt(socket, sockopt::Ipv4RecvErr, &true) {
+        tracing::debug!(%error, "closed ports of IPv4 peers won't be reported: the system refuses the option");
+    }
+    Ok(setsockopt(socket, sockopt::Ipv6RecvErr, &true)?)
 }
 
 /// Returns the next report. Cancel safe.
