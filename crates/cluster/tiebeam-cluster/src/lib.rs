@@ -20,9 +20,9 @@
 //! Guarantees: There is at most one connection to an incarnation of a node. Its end is reported once, first to links
 //! and monitors, then to subscribers, unless cores report that the node is still reachable. Nothing from a connection
 //! is delivered after its end, and nothing is sent again on the next one. A killed peer is detected within half a
-//! second of the next packet to it if its machine reports the closed port; otherwise after the idle timeout, 3 s by
-//! default, or after three QUIC probe timeouts if the network is so slow that these take longer (RFC 9000, 10.1). A
-//! peer that restarts at its old address is detected at once.
+//! second of the next packet to it if its machine reports the closed port, and an edge behind a NAT a second later;
+//! otherwise after the idle timeout, 3 s by default, or after three QUIC probe timeouts if the network is so slow that
+//! these take longer (RFC 9000, 10.1). A peer that restarts at its old address is detected at once.
 //!
 //! Invariants: A session is in the map from before its first stream is served until after its last frame was
 //! delivered. Sessions with the same node never overlap. Of two incarnations of a node, the earlier is reported down

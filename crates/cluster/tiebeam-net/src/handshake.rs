@@ -88,6 +88,11 @@ impl Candidate {
             let refuse_peer = |refusal| refuse(&connection, refusal).with_peer(Some(&leaf.identity));
 
             let (binding, hello, agreed) = result.map_err(refuse_peer)?;
+            // Waiting for a killed core would delay elections.
+            if leaf.identity.role != Role::Core {
+                connection.tolerate_nat(hello.address);
+            }
+
             let (send, recv) = streams.expect("the hello exchange opened the streams");
             Ok(Self {
                 local,

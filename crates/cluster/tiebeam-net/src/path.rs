@@ -43,6 +43,16 @@ impl NetworkPath {
     pub const fn address(self) -> SocketAddr {
         self.address
     }
+
+    /// Returns whether the path leads to `address`, even if only one of the two is mapped to IPv6 or has a scope.
+    pub(crate) fn leads_to(self, address: SocketAddr) -> bool {
+        self.address.port() == address.port() && self.address.ip().to_canonical() == address.ip().to_canonical()
+    }
+
+    /// Returns whether `address` differs from the path's only in its port.
+    pub(crate) fn differs_in_port(self, address: SocketAddr) -> bool {
+        self.address.port() != address.port() && self.address.ip() == address.ip()
+    }
 }
 
 /// Returns the node behind a relay for which an address stands, or `None` for any other address.
@@ -66,5 +76,21 @@ mod tests {
         for other in ["127.0.0.1:1", "[::1]:1", "[fd74:6965:6265:616c::7]:1"] {
             assert_eq!(relayed_node(other.parse().unwrap()), None, "{other}");
         }
+    }
+
+    #[test]
+    fn path_leads_to_each_form_of_its_address() {
+        let leads = |path: &str, to: &str| NetworkPath::direct(path.parse().unwrap()).leads_to(to.parse().unwrap());
+        assert!(leads("[::ffff:10.0.0.1]:1", "10.0.0.1:1"));
+        assert!(leads("[fe80::1%2]:1", "[fe80::1]:1"));
+        assert!(!leads("10.0.0.1:1", "10.0.0.1:2"));
+        assert!(!leads("10.0.0.1:1", "10.0.0.2:1"));
+    }
+
+    #[test]
+    fn another_ip_address_is_not_a_new_port() {
+        let path = NetworkPath::direct("10.0.0.1:1".parse().unwrap());
+        let differs = ["10.0.0.1:2", "10.0.0.1:1", "10.0.0.2:2"].map(|to| path.differs_in_port(to.parse().unwrap()));
+        assert_eq!(differs, [true, false, false]);
     }
 }

@@ -17,6 +17,7 @@ mod connection;
 mod drive;
 mod endpoint;
 mod lanes;
+mod rebinding;
 mod socket;
 mod stream;
 mod timers;

@@ -35,6 +35,8 @@ pub(crate) struct Network {
     lossy: Mutex<BTreeMap<(u16, u16), u64>>,
     /// The bytes that were sent to each machine, lost ones included.
     bytes_to: Mutex<BTreeMap<u16, usize>>,
+    /// The ports that a NAT has given to machines.
+    nat_ports: Mutex<BTreeMap<u16, u16>>,
 }
 
 #[derive(Debug)]
@@ -59,7 +61,8 @@ impl Datagrams for Socket {
         }
         let limit = lock(&self.network.limits).get(&(self.machine, to.port())).copied().unwrap_or(ETHERNET_BYTES);
         if let Some(inbox) = lock(&self.network.inboxes).get(&to.port()).filter(|_| datagram.len() <= limit) {
-            let _ = inbox.send((self.local_addr(), datagram.to_vec()));
+            let port = lock(&self.network.nat_ports).get(&self.machine).copied().unwrap_or(self.machine);
+            let _ = inbox.send((address(port), datagram.to_vec()));
         }
     }
 
@@ -86,6 +89,14 @@ impl Network {
 
     pub(crate) fn make_lossy(&self, one: u16, other: u16) {
         lock(&self.lossy).extend([((one, other), 1), ((other, one), 7)]);
+    }
+
+    /// Lets a machine send and receive at `port` only.
+    fn change_port(&self, machine: u16, port: u16) {
+        let old = lock(&self.nat_ports).insert(machine, port).unwrap_or(machine);
+        let mut inboxes = lock(&self.inboxes);
+        let inbox = inboxes.remove(&old).unwrap();
+        inboxes.insert(port, inbox);
     }
 
     /// Lets `time` pass, and returns how many bytes were sent to `machine` meanwhile.
@@ -220,6 +231,38 @@ async fn link_that_is_broken_from_the_start_is_relayed_and_becomes_direct() {
     network.limit(1, 3, 0);
     exchange(&nodes[0], &nodes[2]).await;
     assert_all_report(&nodes, &["1>3 via 2", "3>1 via 2"]).await;
+    assert!(events.iter_mut().all(is_quiet));
+}
+
+#[tokio::test(start_paused = true)]
+async fn edge_keeps_its_direct_links_when_a_nat_changes_its_port() {
+    let network = Arc::new(Network::default());
+    let nodes = network.start(|_| {}).await;
+    let mut events = nodes.each_ref().map(changes);
+
+    network.change_port(4, 104);
+    exchange(&nodes[0], &nodes[3]).await;
+    assert_all_report(&nodes, &[]).await;
+
+    network.change_port(4, 204);
+    assert_all_report(&nodes, &[]).await;
+    assert!(events.iter_mut().all(is_quiet));
+}
+
+#[tokio::test(start_paused = true)]
+async fn relayed_edge_returns_to_the_direct_path_at_its_new_port() {
+    let network = Arc::new(Network::default());
+    let nodes = network.start(|_| {}).await;
+    let mut events = nodes.each_ref().map(changes);
+    network.limit(1, 4, 0);
+    sleep(SETTLE).await;
+
+    network.change_port(4, 104);
+    exchange(&nodes[0], &nodes[3]).await;
+    network.heal();
+
+    sleep(SETTLE).await;
+    assert_all_report(&nodes, &[]).await;
     assert!(events.iter_mut().all(is_quiet));
 }
 

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, TryLockError, Weak};
 use std::task::Waker;
+use std::time::Duration;
 
 use bytes::Bytes;
 use quinn_proto::{ConnectionError, ConnectionHandle, StreamId, VarInt};
@@ -17,6 +18,9 @@ use super::lanes::{FrameReceiver, LaneQueue};
 use super::socket::ClosedPort;
 use crate::lane::Lane;
 use crate::path::NetworkPath;
+
+/// How long a peer whose port is reported as closed has to respond.
+const PROBE_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// A connection, from its first packet on. Cloning is cheap. It is closed when its last clone and its last stream are
 /// dropped.
@@ -47,7 +51,7 @@ pub(super) struct Inner {
     /// The path of the handshake, which is the only one that QUIC knows.
     pub(super) first_path: NetworkPath,
     /// The path through the network. After a relayed handshake it is unknown until a datagram arrives on it.
-    direct_path: Mutex<Option<NetworkPath>>,
+    pub(super) direct_path: Mutex<Option<NetworkPath>>,
 }
 
 /// Exclusive access to a connection. Dropping it sends the resulting packets.
@@ -130,15 +134,16 @@ impl Inner {
         }
     }
 
-    /// Returns whether a datagram has come through a relay while the handshake didn't, or the reverse. Remembers the
-    /// direct path then, because a peer behind a NAT can't be reached at the address in its hello.
+    /// Returns whether a datagram has come through a relay while the handshake didn't, or the reverse, or from another
+    /// port. After a relayed handshake it remembers the direct path, because a peer behind a NAT can't be reached at
+    /// the address in its hello.
     #[inline]
     pub(super) fn accept_other_path(&self, path: NetworkPath) -> bool {
         let is_other = path.is_relayed() != self.first_path.is_relayed();
         if is_other && !path.is_relayed() {
             *lock(&self.direct_path) = Some(path);
         }
-        is_other
+        is_other || self.first_path.differs_in_port(path.address)
     }
 
     pub(super) fn frame_receiver(&self) -> Option<Arc<FrameReceiver>> {
@@ -149,29 +154,38 @@ impl Inner {
         *lock(&self.frame_receiver) = Arc::downgrade(frame_receiver);
     }
 
-    /// Handles a report that a port is closed, if it is the peer's. Returns whether that has begun a probe.
+    /// Handles a report that a port is closed, if it is the peer's. If that begins a probe, returns its timeout.
     ///
     /// The first report sends a ping. A report that quotes the ping ends the connection, because only the peer's
-    /// machine and those on the way to it have seen these bytes.
-    pub(super) fn handle_closed_port(&self, report: &ClosedPort) -> bool {
+    /// machine and those on the way to it have seen these bytes. But a NAT also refuses the ping if it has given
+    /// the peer a new port, which only the peer's next keep-alive may reveal.
+    pub(super) fn handle_closed_port(&self, report: &ClosedPort) -> Option<Duration> {
         let mut locked = self.lock_state();
         let state = &mut *locked.state;
-        if state.path.address != report.address || state.error.is_some() {
-            return false;
+        if !state.path.leads_to(report.address) || state.error.is_some() {
+            return None;
         }
+
+        let is_behind_nat = state.is_behind_nat();
         let received = state.proto.stats().udp_rx.datagrams;
         let Some(probe) = &state.probe else {
-            tracing::debug!(address = %report.address, "peer's port is reported as closed, checking with a ping");
+            tracing::debug!(
+                address = %report.address,
+                is_behind_nat,
+                "peer's port is reported as closed, checking with a ping"
+            );
             state.probe = Some(Probe { received, sent: None });
             state.proto.ping();
-            return true;
+            let keep_alive = if is_behind_nat { self.endpoint.silence.suspect_after } else { Duration::ZERO };
+            return Some(PROBE_TIMEOUT.saturating_add(keep_alive));
         };
-        if probe.sent.is_some() && probe.sent == report.quote && probe.received == received {
+
+        if !is_behind_nat && probe.sent.is_some() && probe.sent == report.quote && probe.received == received {
             tracing::debug!(address = %report.address, "connection is lost: the ping has reached a closed port");
 
             state.time_out(&self.notifications);
         }
-        false
+        None
     }
 
     /// Closes the connection, unless the peer was heard from since the ping.
@@ -370,6 +384,11 @@ impl Connection {
     pub(crate) fn set_path(&self, path: NetworkPath) {
         let address = self.inner().endpoint.destination(path.address);
         self.lock_state().state.set_path(NetworkPath { address, ..path });
+    }
+
+    /// Lets the connection wait for a new port when the peer's is closed, unless that is the `advertised` one.
+    pub(crate) fn tolerate_nat(&self, advertised: SocketAddr) {
+        self.inner().with_state(|state| state.advertised = Some(advertised));
     }
 
     pub(crate) fn ping(&self) {

@@ -1,6 +1,7 @@
 //! The state of a connection and its processing. The thread that holds the lock completes all pending work.
 
 use std::collections::HashMap;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::Waker;
@@ -54,9 +55,11 @@ pub(super) struct State {
     /// The deadline for which the timer is set.
     pub(super) armed: Option<Instant>,
     /// When the last datagram of the peer arrived.
-    last_received: Option<Instant>,
+    pub(super) last_received: Option<Instant>,
     /// Where datagrams are sent, whatever address QUIC gives them.
     pub(super) path: NetworkPath,
+    /// The address that the peer advertises, unless it is a core. Any other one belongs to a NAT.
+    pub(super) advertised: Option<SocketAddr>,
     /// When the path was last suspected.
     last_suspected: Option<Instant>,
     /// The number of packets that were lost until then.
@@ -82,6 +85,7 @@ impl State {
             armed: None,
             last_received: None,
             path,
+            advertised: None,
             last_suspected: None,
             lost_packets: 0,
             probe: None,
@@ -154,6 +158,11 @@ impl State {
             self.window = WindowSignals::of(self.proto.congestion_state());
         }
         self.path = path;
+    }
+
+    /// Returns whether the peer's port may close although the peer runs.
+    pub(super) fn is_behind_nat(&self) -> bool {
+        self.advertised.is_some_and(|advertised| !self.path.leads_to(advertised))
     }
 
     /// Prepares one packet that the peer must acknowledge, even if the window is full. After an outage lost packets

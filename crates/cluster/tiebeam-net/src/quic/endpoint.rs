@@ -19,6 +19,7 @@ use super::busy_poll::{BusyPoll, Polled};
 use super::connection::{Connection, Inner};
 use super::drive;
 use super::lanes::{Frame, FrameReceiver};
+use super::rebinding;
 use super::socket::Socket;
 use super::timers::Timers;
 use crate::path::NetworkPath;
@@ -82,9 +83,17 @@ struct Routes {
 /// The buffers for receiving datagrams.
 struct Receiver {
     memory: Vec<u8>,
-    events: Vec<(Arc<Inner>, ConnectionEvent)>,
+    events: Vec<RoutedDatagram>,
     frames: Vec<Frame>,
     busy_poll: BusyPoll,
+}
+
+/// A datagram that waits for its connection.
+struct RoutedDatagram {
+    connection: Arc<Inner>,
+    event: ConnectionEvent,
+    /// The real sender, which may differ from the one in `event`.
+    from: SocketAddr,
 }
 
 /// An incoming connection. Dropping it refuses the connection.
@@ -548,14 +557,14 @@ impl Shared {
 
         let now = tiebeam_world::std_now();
         let mut events = events.drain(..).peekable();
-        while let Some((connection, event)) = events.next() {
+        while let Some(RoutedDatagram { connection, event, from }) = events.next() {
             // Get the receiver before the lock and drop it afterwards: it owns the handler, which may be the last user
             // of the connection.
             let frame_receiver = connection.frame_receiver();
             let mut state = lock(&connection.state);
-            state.handle_event(event, now);
-            while let Some((_, event)) = events.next_if(|(next, _)| Arc::ptr_eq(next, &connection)) {
-                state.handle_event(event, now);
+            rebinding::handle_datagram(&connection, &mut state, event, from, now);
+            while let Some(next) = events.next_if(|next| Arc::ptr_eq(&next.connection, &connection)) {
+                rebinding::handle_datagram(&connection, &mut state, next.event, next.from, now);
             }
             if let Some(frame_receiver) = &frame_receiver {
                 state.read_lanes(self, &connection.notifications, frame_receiver, frames);
@@ -598,7 +607,7 @@ impl Shared {
         meta: &RecvMeta,
         datagram: BytesMut,
         received: &[u8],
-        events: &mut Vec<(Arc<Inner>, ConnectionEvent)>,
+        events: &mut Vec<RoutedDatagram>,
     ) {
         let Routes { proto, connections, incoming, closed, response } = routes;
         response.clear();
@@ -609,7 +618,7 @@ impl Shared {
             Some(DatagramEvent::ConnectionEvent(handle, event)) => {
                 let Some(connection) = connections.get(&handle) else { return };
                 if !connection.accept_other_path(path_back(meta)) {
-                    events.push((Arc::clone(connection), event));
+                    events.push(RoutedDatagram { connection: Arc::clone(connection), event, from: meta.addr });
                     return;
                 }
 
@@ -617,7 +626,7 @@ impl Shared {
                 let NetworkPath { address, local_ip } = connection.first_path;
                 let readdressed = proto.handle(now, address, local_ip, ecn, BytesMut::from(received), response);
                 if let Some(DatagramEvent::ConnectionEvent(_, event)) = readdressed {
-                    events.push((Arc::clone(connection), event));
+                    events.push(RoutedDatagram { connection: Arc::clone(connection), event, from: meta.addr });
                 }
             }
             Some(DatagramEvent::NewConnection(new)) if closed.is_some() => {
@@ -692,9 +701,9 @@ impl Shared {
             let report = self.socket.refused().await;
             let connections: Vec<_> = lock(&self.routes).connections.values().cloned().collect();
             for connection in connections {
-                if connection.handle_closed_port(&report) {
+                if let Some(timeout) = connection.handle_closed_port(&report) {
                     drop(tiebeam_world::spawn("net.probe", async move {
-                        tiebeam_world::sleep(PROBE_TIMEOUT).await;
+                        tiebeam_world::sleep(timeout).await;
                         connection.end_probe();
                     }));
                 }
@@ -731,8 +740,6 @@ fn deliver_frames(frames: &mut Vec<Frame>) {
     }
 }
 
-/// How long a peer whose port is reported as closed has to respond.
-const PROBE_TIMEOUT: Duration = Duration::from_millis(300);
 /// How long after polling a worker thread is assumed to poll again.
 const POLL_INTERVAL_MAX: Duration = Duration::from_micros(200);
 /// How often that is checked.

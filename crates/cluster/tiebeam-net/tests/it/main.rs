@@ -8,6 +8,7 @@ mod dual_stack;
 mod hosted;
 mod incoming;
 mod join;
+mod nat;
 mod pair;
 mod request;
 mod rotation;
