@@ -25,6 +25,7 @@ mod read;
 mod recovery;
 mod segment;
 mod state_slot;
+mod write;
 mod writer;
 
 use std::collections::BTreeMap;

@@ -10,8 +10,8 @@ use tiebeam_wire::GroupId;
 
 use super::group::{Group, GroupState};
 use super::open_log::OpenLog;
-use super::queue::{Change, Write};
 use super::read::read;
+use super::write::{Change, Write};
 use super::{BLOB_OWNER_BYTES, Blob, BlobPosition, Entry, ReadError, StateSlot, WRITE_BYTES_MAX, WriteError};
 use crate::format::RECORD_HEADER_BYTES;
 

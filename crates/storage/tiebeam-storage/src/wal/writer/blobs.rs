@@ -11,7 +11,7 @@ use super::Writer;
 use crate::disk::DiskFile;
 use crate::wal::WriteError;
 use crate::wal::blob::{BLOB_OWNER_BYTES, BlobLocation};
-use crate::wal::queue::{Change, Write};
+use crate::wal::write::{Change, Write};
 
 /// The blob files of all groups.
 #[derive(Debug, Default)]

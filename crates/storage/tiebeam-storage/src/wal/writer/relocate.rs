@@ -9,8 +9,8 @@ use crate::format::RecordKind;
 use crate::wal::WriteError;
 use crate::wal::entry::{Entry, Location};
 use crate::wal::group::Group;
-use crate::wal::queue::{Change, Write};
 use crate::wal::read::read_located;
+use crate::wal::write::{Change, Write};
 
 /// Entries are moved out of a sealed segment when less than this fraction of a full segment is needed, and each new
 /// segment takes over at most this fraction. The log thus takes at most about eight times the size of its needed
