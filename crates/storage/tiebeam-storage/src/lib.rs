@@ -16,7 +16,8 @@
 //! needed, they are first copied to the current segment. Each segment starts with a checkpoint of all groups' bounds
 //! and state, so only entries keep old segments alive.
 //!
-//! The end of a large entry can be a [`Blob`], in a file that the group's owner may take over.
+//! The end of a large entry can be a [`Blob`], in a file that the group's owner may take over. The blobs of
+//! several groups are synced side by side. Writes keep their order within a group, but may pass another group's blobs.
 //!
 //! # Invariants
 //! - A write is acknowledged only after it is durable. Acknowledged data is found again, or opening fails.

@@ -4,9 +4,11 @@
 //!
 //! 1. [`GroupLog::append`] keeps it in its group's memory, where readers find it at once, and puts the write into the
 //!    queue of the node (`wal/queue.rs`).
-//! 2. The writer thread takes all waiting writes as one batch, appends them to the current segment, and syncs once
+//! 2. If it has a blob, the queue holds it and its group's later writes (`wal/held_writes.rs`), until one of several
+//!    threads has synced that blob (`wal/writer/blob_writer.rs`).
+//! 3. The writer thread takes all waiting writes as one batch, appends them to the current segment, and syncs once
 //!    (`wal/writer.rs`).
-//! 3. Only then does it run the callback of each write. That is the acknowledgement on which Raft relies.
+//! 4. Only then does it run the callback of each write. That is the acknowledgement on which Raft relies.
 //!
 //! [`Wal::open`] rebuilds the groups from the segments (`wal/recovery.rs`). `wal.md` describes the files.
 
@@ -17,6 +19,7 @@ mod entry;
 mod error;
 mod group;
 mod group_log;
+mod held_writes;
 mod metrics;
 mod open_files;
 mod open_log;
@@ -27,6 +30,7 @@ mod segment;
 mod state_slot;
 mod write;
 mod writer;
+mod writer_id;
 
 use std::collections::BTreeMap;
 use std::io;
@@ -55,6 +59,7 @@ use open_files::OpenFiles;
 use open_log::OpenLog;
 use queue::{Queue, WakeWriter};
 use writer::Writer;
+use writer_id::WriterId;
 
 /// The lock file in the data directory.
 pub const LOCK_FILE: &str = "lock";
@@ -95,7 +100,7 @@ impl Wal {
         Ok((Self { shared, writer }, recovered))
     }
 
-    /// Opens a log without a writer thread, for simulations. It writes only when its [`Driver`] is called. `wake` is
+    /// Opens a log without threads, for simulations. It writes only when its [`Driver`] is called. `wake` is
     /// called when there is something to write, and must not access the log. Callers never wait for room in the queue.
     ///
     /// # Errors
@@ -137,7 +142,7 @@ impl Wal {
             writer_metrics: WriterMetrics::default(),
             opening: start..tiebeam_world::now(),
             blocked: Mutex::default(),
-            stalled_ticks: AtomicU64::new(0),
+            stalled_ticks: Default::default(),
             directory_lock: Mutex::new(Some(directory_lock)),
             config,
         });
@@ -167,26 +172,28 @@ impl Wal {
         self.shared.queue.never_block();
     }
 
-    /// Checks whether the writer makes progress. Call it once a second.
+    /// Checks whether each thread that writes makes progress. Call it once a second.
     pub fn tick(&self) {
-        if self.shared.queue.has_work() {
-            self.shared.stalled_ticks.fetch_add(1, Ordering::Relaxed);
-        } else {
-            self.shared.note_progress();
+        for writer in WriterId::all() {
+            if self.shared.queue.has_work(writer) {
+                self.shared.stalled_ticks[writer.index()].fetch_add(1, Ordering::Relaxed);
+            } else {
+                self.shared.note_progress(writer);
+            }
         }
     }
 
-    /// Returns whether writes are waiting, and the disk has completed none for ten [ticks](Wal::tick).
+    /// Returns whether a thread has writes to do, and the disk hasn't answered it for ten [ticks](Wal::tick).
     #[must_use]
     pub fn is_hung(&self) -> bool {
-        self.shared.stalled_ticks.load(Ordering::Relaxed) >= STALLED_TICKS_MAX
+        self.shared.stalled_ticks.iter().any(|ticks| ticks.load(Ordering::Relaxed) >= STALLED_TICKS_MAX)
     }
 
     /// Returns whether writes are waiting for disk space, file handles, memory or a hung disk. They continue by
     /// themselves.
     #[must_use]
     pub fn is_blocked(&self) -> bool {
-        self.is_hung() || self.shared.blocked().is_some()
+        self.is_hung() || self.shared.shortage().is_some()
     }
 
     /// Returns why writes are waiting, or none if they are not.
@@ -195,7 +202,7 @@ impl Wal {
         if self.is_hung() {
             return Some(Blocked::by_hang("write", self.shared.config.dir.join(SEGMENTS_DIR)));
         }
-        self.shared.blocked().clone()
+        self.shared.shortage()
     }
 
     /// Returns when opening the log began.
@@ -212,10 +219,10 @@ impl Wal {
         scrape.gauge("tiebeam_storage_recovery_seconds", "How long the start took to read and verify the log.", took);
 
         let help = "1 while writes wait for disk space, file handles or memory.";
-        scrape.gauge("tiebeam_storage_full", help, u32::from(self.shared.blocked().is_some()));
+        scrape.gauge("tiebeam_storage_full", help, u32::from(self.shared.shortage().is_some()));
     }
 
-    /// Writes all queued writes, marks the log as closed properly, and ends the writer thread. Blocks until then.
+    /// Writes all queued writes, marks the log as closed properly, and ends its threads. Blocks until then.
     /// Afterwards [`GroupLog`] refuses writes, and the directory can be opened again.
     ///
     /// After a proper close, any damage to the log is reported and can't be mistaken for a torn tail.

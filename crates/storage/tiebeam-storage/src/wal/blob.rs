@@ -53,10 +53,6 @@ impl BlobLocation {
         Self { file, offset, length, checksum: checksum::crc32c(&blob[BLOB_OWNER_BYTES..]) }
     }
 
-    pub(crate) const fn end(&self) -> u64 {
-        self.offset.saturating_add(self.length as u64)
-    }
-
     /// Returns how many bytes of the entry are only in the file.
     pub(crate) const fn outside_bytes(&self) -> usize {
         self.length as usize - BLOB_OWNER_BYTES

@@ -36,7 +36,7 @@ impl GroupLog {
     }
 
     /// Appends `entries`, whose indexes must follow the last one without a gap. All of them become durable, or none. An
-    /// empty list changes nothing, and is done when all earlier writes are.
+    /// empty list changes nothing, and is done when all earlier writes of this group are.
     ///
     /// # Errors
     /// Returns [`WriteError::NotConsecutive`] or [`WriteError::TooLarge`], which leave the log unchanged. Any other
@@ -50,7 +50,8 @@ impl GroupLog {
     }
 
     /// As [`GroupLog::append`], but writes the end of an entry to a blob file if `blob_of` says so. That is called for
-    /// each entry, in order. A batch needs one more sync for each such file. Readers get the whole entry.
+    /// each entry, in order. Readers get the whole entry. That file needs a sync of its own, for which this append and
+    /// the group's later writes wait. The writes of other groups pass them.
     ///
     /// # Errors
     /// Fails as [`GroupLog::append`] does.
@@ -74,7 +75,10 @@ impl GroupLog {
         self.write(bytes, done, |state| {
             let added = state.append(self.group.id, &entries)?;
             self.shared.cached_bytes.fetch_add(added, Ordering::Relaxed);
-            Ok(if entries.is_empty() { Change::Barrier } else { Change::Append { entries, blobs } })
+            if entries.is_empty() {
+                return Ok(Change::Barrier);
+            }
+            Ok(Change::Append { entries, blobs, blob_locations: Vec::new() })
         })
     }
 
@@ -181,7 +185,7 @@ impl GroupLog {
     /// Is pending while the queue of the log is full; see
     /// [`Wal::never_block_callers`](super::Wal::never_block_callers).
     pub fn poll_room(&self, cx: &Context<'_>) -> Poll<()> {
-        self.shared.queue.poll_room(cx)
+        self.shared.queue.poll_room(self.group.id, cx)
     }
 
     /// Returns the group's id.

@@ -3,6 +3,7 @@ use std::fmt;
 use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
 
 use tiebeam_wire::{GroupId, Instant};
 use tiebeam_world::lock;
@@ -11,10 +12,14 @@ use super::group::Group;
 use super::metrics::WriterMetrics;
 use super::open_files::OpenFiles;
 use super::queue::Queue;
-use super::{Blocked, Config};
+use super::writer_id::WriterId;
+use super::{Blocked, Config, WriteError};
 use crate::disk::DiskLock;
 
-/// An open log: the state that its handles and its writer thread share.
+/// The pause between retries while disk space, file handles or memory are exhausted.
+const SHORTAGE_PAUSE: Duration = Duration::from_millis(200);
+
+/// An open log: the state that its handles and its threads share.
 pub(crate) struct OpenLog {
     pub(super) config: Config,
     pub(super) queue: Queue,
@@ -27,22 +32,68 @@ pub(crate) struct OpenLog {
     pub(super) writer_metrics: WriterMetrics,
     /// When reading the segments began and ended.
     pub(super) opening: Range<Instant>,
-    /// Why the writer is waiting, if it is.
-    pub(super) blocked: Mutex<Option<Blocked>>,
-    /// For how many ticks the writer has had work and made no progress.
-    pub(super) stalled_ticks: AtomicU64,
+    /// The writers that wait for disk space, file handles or memory.
+    pub(super) blocked: Mutex<BTreeMap<WriterId, Blocked>>,
+    /// For how many ticks each writer has had work and made no progress.
+    pub(super) stalled_ticks: [AtomicU64; WriterId::COUNT],
     /// Locks the directory against other processes and other logs. None after the log is closed.
     pub(super) directory_lock: Mutex<Option<Box<dyn DiskLock>>>,
 }
 
 impl OpenLog {
-    /// Records that the disk has answered. One batch may take many syncs, and a slow disk doesn't hang.
-    pub(super) fn note_progress(&self) {
-        self.stalled_ticks.store(0, Ordering::Relaxed);
+    /// Records that the disk has answered `writer`. One batch may take many syncs, and a slow disk doesn't hang.
+    pub(super) fn note_progress(&self, writer: WriterId) {
+        self.stalled_ticks[writer.index()].store(0, Ordering::Relaxed);
     }
 
-    pub(super) fn blocked(&self) -> MutexGuard<'_, Option<Blocked>> {
-        lock(&self.blocked)
+    /// Returns what a writer lacks, if one waits for disk space, file handles or memory.
+    pub(super) fn shortage(&self) -> Option<Blocked> {
+        lock(&self.blocked).values().next().cloned()
+    }
+
+    /// Repeats `write` while disk space, file handles or memory are exhausted. Unlike after a failed sync, that is
+    /// safe: the operating system has reported that it didn't accept the bytes, and nothing relies on them before they
+    /// are synced.
+    pub(super) fn retry_on_shortage<T>(
+        &self,
+        writer: WriterId,
+        mut write: impl FnMut() -> Result<T, WriteError>,
+    ) -> Result<T, WriteError> {
+        loop {
+            let result = write();
+            self.note_progress(writer);
+
+            let blocked = result.as_ref().err().and_then(WriteError::blocked);
+            let Some(blocked) = blocked.filter(|_| self.queue.sleep_unless_closed(SHORTAGE_PAUSE)) else {
+                if result.is_ok() {
+                    self.end_shortage(writer);
+                }
+                return result;
+            };
+
+            self.note_shortage(writer, blocked);
+        }
+    }
+
+    fn note_shortage(&self, writer: WriterId, reason: Blocked) {
+        let mut blocked = lock(&self.blocked);
+        let is_first = blocked.is_empty();
+        blocked.insert(writer, reason.clone());
+        drop(blocked);
+
+        if is_first {
+            tracing::error!("{reason}");
+        }
+    }
+
+    fn end_shortage(&self, writer: WriterId) {
+        let mut blocked = lock(&self.blocked);
+        let was_last = blocked.remove(&writer).is_some() && blocked.is_empty();
+        drop(blocked);
+
+        if was_last {
+            tracing::info!("disk accepts writes again");
+        }
     }
 
     pub(super) fn groups(&self) -> MutexGuard<'_, BTreeMap<GroupId, Arc<Group>>> {

@@ -3,6 +3,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use super::blob::{BLOB_LOCATION_BYTES, BlobLocation};
 use super::group::Group;
 use super::{Blob, Entry, StateSlot, WriteError};
 
@@ -16,6 +17,8 @@ pub(crate) enum Change {
         entries: Vec<Entry>,
         /// The blobs of some of the entries, by ascending index.
         blobs: Vec<(u64, Blob)>,
+        /// Where these blobs are. Empty until they are durable.
+        blob_locations: Vec<BlobLocation>,
     },
     State(StateSlot, Bytes),
     Truncate {
@@ -28,7 +31,7 @@ pub(crate) enum Change {
     Remove,
     /// Replaces the payloads of entries that are on the disk. Those that were removed meanwhile are left out.
     Replace(Vec<Entry>),
-    /// Changes nothing. It is done when all earlier writes are.
+    /// Changes nothing. It is done when all earlier writes of its group are.
     Barrier,
 }
 
@@ -36,7 +39,7 @@ pub(crate) enum Change {
 pub(crate) struct Write {
     pub(crate) group: Arc<Group>,
     pub(crate) change: Change,
-    /// The size of its records in a segment.
+    /// The size of its records, including their blobs.
     pub(crate) bytes: u64,
     pub(crate) done: Callback,
 }
@@ -44,6 +47,21 @@ pub(crate) struct Write {
 impl Write {
     pub(super) fn is_lazy(&self) -> bool {
         matches!(self.change, Change::State(slot, _) if slot.is_lazy())
+    }
+
+    /// Returns where its blobs are, once they are durable.
+    pub(super) fn blob_locations(&self) -> &[BlobLocation] {
+        match &self.change {
+            Change::Append { blob_locations, .. } => blob_locations,
+            _ => &[],
+        }
+    }
+
+    /// Returns the size of its records in a segment, once its blobs are durable.
+    pub(super) fn segment_bytes(&self) -> u64 {
+        let blobs = self.blob_locations();
+        let outside: usize = blobs.iter().map(BlobLocation::outside_bytes).sum();
+        self.bytes - outside as u64 + (blobs.len() * BLOB_LOCATION_BYTES) as u64
     }
 }
 

@@ -1,4 +1,5 @@
-mod blobs;
+mod blob_files;
+mod blob_writer;
 mod closer;
 mod relocate;
 mod usage;
@@ -7,15 +8,13 @@ use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
-use std::time::Duration;
 
 use tiebeam_wire::GroupId;
-use tiebeam_world::error_chain;
+use tiebeam_world::{error_chain, lock};
 
-use super::blob::BlobLocation;
 use super::checkpoint::GroupCheckpoint;
 use super::entry::Location;
 use super::group::Group;
@@ -23,10 +22,12 @@ use super::open_log::OpenLog;
 use super::recovery::RecoveredLog;
 use super::segment::{Segment, SegmentStart, StartStep, start_segment};
 use super::write::{Change, Write};
+use super::writer_id::WriterId;
 use super::{OpenError, SEGMENT_BYTES_LIMIT, StateSlot, WriteError};
 use crate::disk::{Disk, is_shortage};
 use crate::format::{BatchBuilder, RecordKind};
-use blobs::BlobFiles;
+use blob_files::BlobFiles;
+use blob_writer::{BlobThreads, BlobWriter};
 use closer::Closer;
 use usage::SegmentUsage;
 
@@ -35,15 +36,13 @@ const CACHE_STEPS_MAX: usize = 1 << 16;
 /// A buffer larger than this many full batches is freed after use.
 const BUFFER_BATCHES_MAX: usize = 2;
 
-/// The pause between retries while disk space, file handles or memory are exhausted.
-const SHORTAGE_PAUSE: Duration = Duration::from_millis(200);
-
-/// Starts the writer thread.
+/// Starts the writer thread, which ends after all other threads of the log.
 pub(crate) fn start(mut writer: Writer) -> Result<JoinHandle<()>, OpenError> {
     let shared = Arc::clone(&writer.shared);
     let dir = writer.dir.clone();
     let not_started = |source| OpenError::Io { operation: "start the writer thread", path: dir.clone(), source };
     writer.closer = Closer::start().map_err(not_started)?;
+    let blob_threads = BlobThreads::start(writer.blob_writer(WriterId::FIRST_OF_BLOBS)).map_err(not_started)?;
 
     let run = move || {
         tiebeam_world::shorten_time_slices();
@@ -52,6 +51,7 @@ pub(crate) fn start(mut writer: Writer) -> Result<JoinHandle<()>, OpenError> {
             tracing::error!(dir = %writer.dir.display(), "write-ahead log stopped for good: its writer panicked");
             complete_all(shared.queue.fail(WriteError::Panicked), &Err(WriteError::Panicked));
         }
+        drop(blob_threads);
     };
 
     // The writer has its own thread, since a sync takes milliseconds and must not block an async worker.
@@ -70,8 +70,24 @@ impl Driver {
 
     /// Writes and syncs one batch, and runs its callbacks. Returns whether there was one. Must be called on the thread
     /// that opened the log.
+    ///
+    /// Also writes the next blobs of each group. If other writes are due, they pass the entries of these blobs, as they
+    /// do in a log with threads.
     pub fn write(&mut self) -> bool {
-        self.0.shared.queue.take_batch_if_due().is_some_and(|batch| self.0.process_batch(batch))
+        let writer = &mut self.0;
+        let passing = writer.shared.queue.take_batch_if_due();
+
+        let blob_writer = writer.blob_writer(WriterId::SEGMENTS);
+        let written = writer.shared.queue.take_blob_jobs().iter().try_for_each(|job| blob_writer.write(job));
+        if written.is_err() {
+            // The batch was taken before the writes that are still queued, so it is answered before them.
+            complete_all(passing.unwrap_or_default(), &written);
+            writer.stop_on_error(&written);
+            return false;
+        }
+
+        let batch = passing.or_else(|| writer.shared.queue.take_batch_if_due());
+        batch.is_some_and(|batch| writer.process_batch(batch))
     }
 }
 
@@ -89,7 +105,8 @@ pub(crate) struct Writer {
     current: Segment,
     next_batch: u64,
     usage: SegmentUsage,
-    blob_files: BlobFiles,
+    /// Shared with the threads that write blobs.
+    blob_files: Arc<Mutex<BlobFiles>>,
     closer: Closer,
     /// The size of the blobs that this process has written for the current segment. They count as a part of it.
     blob_bytes: u64,
@@ -114,7 +131,7 @@ impl Writer {
         let mut blob_files = BlobFiles::default();
         for (id, group) in recovered.groups {
             for blob in group.blobs.values() {
-                blob_files.add(blob);
+                blob_files.add(blob.file);
             }
             for location in &group.located {
                 usage.add(location.segment, [location]);
@@ -130,7 +147,7 @@ impl Writer {
             next_batch: recovered.next_batch,
             has_rolled: false,
             usage,
-            blob_files,
+            blob_files: Arc::new(Mutex::new(blob_files)),
             closer: Closer::default(),
             blob_bytes: 0,
             groups,
@@ -140,16 +157,27 @@ impl Writer {
         }
     }
 
+    fn blob_writer(&self, id: WriterId) -> BlobWriter {
+        BlobWriter {
+            id,
+            shared: Arc::clone(&self.shared),
+            disk: Arc::clone(&self.disk),
+            files: Arc::clone(&self.blob_files),
+        }
+    }
+
     fn run(&mut self) {
         while let Some(batch) = self.shared.queue.wait_for_batch() {
             if !self.process_batch(batch) {
                 return;
             }
         }
-        if self.shared.queue.failure().is_none() {
-            let closed = self.close();
-            self.stop_on_error(&closed);
-        }
+
+        let closed = match self.shared.queue.failure() {
+            Some(error_of_blobs) => Err(error_of_blobs),
+            None => self.close(),
+        };
+        self.stop_on_error(&closed);
     }
 
     fn close(&mut self) -> Result<(), WriteError> {
@@ -163,11 +191,7 @@ impl Writer {
 
     /// Writes a batch, runs its callbacks, and cleans up segments and cache. Returns whether the log can continue.
     fn process_batch(&mut self, batch: Vec<Write>) -> bool {
-        let written = self.write_blobs(&batch).and_then(|blobs| {
-            let locations = self.write(&batch, &blobs)?;
-            self.apply_batch(&batch, locations, blobs);
-            Ok(())
-        });
+        let written = self.write(&batch).map(|locations| self.apply_batch(&batch, locations));
         let result = written.and_then(|()| self.replace_entries(&batch));
 
         let has_failed = self.stop_on_error(&result);
@@ -182,7 +206,7 @@ impl Writer {
         let dropped = relocated.and_then(|()| self.drop_segments()).and_then(|()| self.drop_blob_files());
 
         self.shared.queue.finish_batch();
-        self.shared.note_progress();
+        self.shared.note_progress(WriterId::SEGMENTS);
         !self.stop_on_error(&dropped)
     }
 
@@ -196,17 +220,24 @@ impl Writer {
     }
 
     /// Writes and syncs the records of one batch. Returns the locations of its entries, in order.
-    fn write(&mut self, batch: &[Write], blobs: &[BlobLocation]) -> Result<Vec<Location>, WriteError> {
+    fn write(&mut self, batch: &[Write]) -> Result<Vec<Location>, WriteError> {
+        // The blobs are durable, but the name of a new file isn't yet.
+        let blobs = || batch.iter().flat_map(Write::blob_locations);
+        if blobs().any(|blob| blob.offset == 0) {
+            self.retry_on_shortage(|| {
+                self.disk.sync_dir(&self.dir).map_err(|e| WriteError::new("sync", &self.dir, e))
+            })?;
+        }
+
         let bytes = batch.iter().map(|write| write.bytes).sum();
         let mut locations = Vec::new();
         self.write_records(bytes, |records| {
-            let mut blobs = blobs.iter();
             for write in batch {
-                push(records, write, &mut blobs, &mut locations);
+                push(records, write, &mut locations);
             }
         })?;
 
-        self.blob_bytes += blobs.iter().map(|blob| u64::from(blob.length)).sum::<u64>();
+        self.blob_bytes += blobs().map(|blob| u64::from(blob.length)).sum::<u64>();
         for location in &mut locations {
             location.segment = self.current.seq;
         }
@@ -244,7 +275,7 @@ impl Writer {
         if !tiebeam_world::mutation("acknowledge-before-sync") {
             self.current.file.sync_data().map_err(|e| WriteError::new("sync", &path, e))?;
         }
-        self.shared.note_progress();
+        self.shared.note_progress(WriterId::SEGMENTS);
 
         self.shared.writer_metrics.syncs.record(tiebeam_world::now().since(before).as_secs_f64());
         self.shared.writer_metrics.bytes.fetch_add(length, Ordering::Relaxed);
@@ -257,26 +288,8 @@ impl Writer {
         Ok(())
     }
 
-    /// Repeats `write` while disk space, file handles or memory are exhausted. Unlike after a failed sync, that is
-    /// safe: the operating system has reported that it didn't accept the bytes, and nothing relies on them before they
-    /// are synced.
-    fn retry_on_shortage<T>(&self, mut write: impl FnMut() -> Result<T, WriteError>) -> Result<T, WriteError> {
-        loop {
-            let result = write();
-            self.shared.note_progress();
-
-            let blocked = result.as_ref().err().and_then(WriteError::blocked);
-            let Some(blocked) = blocked.filter(|_| self.shared.queue.sleep_unless_closed(SHORTAGE_PAUSE)) else {
-                if result.is_ok() && self.shared.blocked().take().is_some() {
-                    tracing::info!("disk accepts writes again");
-                }
-                return result;
-            };
-
-            if self.shared.blocked().replace(blocked.clone()).is_none() {
-                tracing::error!("{blocked}");
-            }
-        }
+    fn retry_on_shortage<T>(&self, write: impl FnMut() -> Result<T, WriteError>) -> Result<T, WriteError> {
+        self.shared.retry_on_shortage(WriterId::SEGMENTS, write)
     }
 
     /// Seals the current segment and starts the next one with a checkpoint.
@@ -328,9 +341,8 @@ impl Writer {
     }
 
     /// Updates the disk view of all groups with a written batch.
-    fn apply_batch(&mut self, batch: &[Write], locations: Vec<Location>, blobs: Vec<BlobLocation>) {
+    fn apply_batch(&mut self, batch: &[Write], locations: Vec<Location>) {
         let mut locations = locations.into_iter();
-        let mut blob_locations = blobs.into_iter();
         for write in batch {
             let id = write.group.id;
             if matches!(write.change, Change::Barrier | Change::Replace(_)) {
@@ -342,10 +354,9 @@ impl Writer {
             let last = state.located_last();
             match &write.change {
                 Change::Barrier | Change::Replace(_) => {}
-                Change::Append { entries, blobs } => {
-                    for ((index, _), blob) in blobs.iter().zip(blob_locations.by_ref()) {
-                        self.blob_files.add(&blob);
-                        state.blobs.insert(*index, blob);
+                Change::Append { entries, blobs, blob_locations } => {
+                    for ((index, _), blob) in blobs.iter().zip(blob_locations) {
+                        state.blobs.insert(*index, *blob);
                         state.blob_written = Some(tiebeam_world::now());
                     }
                     let before = state.located.len();
@@ -359,7 +370,7 @@ impl Writer {
                     let keep =
                         usize::try_from(after - state.located_purged).expect("a position in a deque fits in usize");
                     self.usage.release(state.located.drain(keep..));
-                    self.blob_files.release(state.take_blobs(after + 1..));
+                    lock(&self.blob_files).release(state.take_blobs(after + 1..));
                     checkpoint.last = *after;
                     state.cuts_pending -= 1;
                     self.eviction_queue.push_back((Arc::clone(&write.group), u64::MAX));
@@ -368,7 +379,7 @@ impl Writer {
                     let gone = usize::try_from(*upto.min(&last) - state.located_purged)
                         .expect("a position in a deque fits in usize");
                     self.usage.release(state.located.drain(..gone));
-                    self.blob_files.release(state.take_blobs(..=*upto));
+                    lock(&self.blob_files).release(state.take_blobs(..=*upto));
                     state.located_purged = *upto;
                     checkpoint.purged = *upto;
                     checkpoint.last = last.max(*upto);
@@ -378,7 +389,7 @@ impl Writer {
                 }
                 Change::Remove => {
                     self.usage.release(state.located.drain(..));
-                    self.blob_files.release(state.take_blobs(..));
+                    lock(&self.blob_files).release(state.take_blobs(..));
                     state.located_purged = 0;
                     state.cuts_pending -= 1;
                     drop(state);
@@ -421,20 +432,25 @@ impl Writer {
         }
         Ok(())
     }
+
+    /// Removes the files whose last needed blob is gone. If the power fails first, recovery removes them.
+    fn drop_blob_files(&self) -> Result<(), WriteError> {
+        let files = lock(&self.blob_files).take_released();
+        for file in files {
+            let path = self.shared.files.blob_path(file);
+            self.disk.remove(&path).map_err(|source| WriteError::new("remove", &path, source))?;
+        }
+        Ok(())
+    }
 }
 
-fn push<'a>(
-    records: &mut BatchBuilder,
-    write: &Write,
-    blob_locations: &mut impl Iterator<Item = &'a BlobLocation>,
-    locations: &mut Vec<Location>,
-) {
+fn push(records: &mut BatchBuilder, write: &Write, locations: &mut Vec<Location>) {
     let group = write.group.id;
 
     match &write.change {
         // Replacements are written after this batch, because only then is it known which entries exist.
         Change::Barrier | Change::Replace(_) => {}
-        Change::Append { entries, blobs } => {
+        Change::Append { entries, blobs, blob_locations } => {
             let mut blobs = blobs.iter().zip(blob_locations).peekable();
             for entry in entries {
                 let offset = match blobs.next_if(|((index, _), _)| *index == entry.index) {

@@ -10,5 +10,6 @@ mod moments;
 mod power;
 mod real;
 mod segments;
+mod slow_blobs;
 mod snapshots;
 mod support;

@@ -1,62 +1,130 @@
 //! Cuts the power at every disk operation. All writes pass through one queue, so the possible results are known
-//! exactly: the state after some number of operations, at least those acknowledged and at most those started.
+//! exactly: the state after some number of operations, at least those acknowledged and at most those started. Only a
+//! group that waited for a blob may lack its last operations among these, if they weren't acknowledged.
 
-use std::sync::Arc;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
 
 use tiebeam_storage::fault::{MemDisk, Moment};
+use tiebeam_storage::{Wal, WriteError};
+use tiebeam_wire::GroupId;
+use tiebeam_world::lock;
 
-use crate::support::{Model, Op, observe, open, try_open, wait};
+use crate::support::{Model, Op, config, observe, open, try_open, wait};
 
-/// The operations of a workload before the power was cut.
+/// The operations of a workload before the power was cut. They are numbered from 1.
 struct Run {
     /// The state after each number of operations.
     states: Vec<Model>,
-    /// The smallest number of operations that must survive.
-    acknowledged: usize,
+    /// The last acknowledged operation of each group, which must survive.
+    acknowledged: Arc<Mutex<BTreeMap<GroupId, usize>>>,
+    /// The last operation with blobs of each group.
+    last_blobs: BTreeMap<GroupId, usize>,
+    /// The operations that waited for no blob, with their groups. No later operation passes them.
+    direct: Vec<(usize, GroupId)>,
+}
+
+impl Run {
+    fn new(before: Model) -> Self {
+        Self { states: vec![before], acknowledged: Arc::default(), last_blobs: BTreeMap::new(), direct: Vec::new() }
+    }
+
+    /// Starts the next operation of the workload `seed`.
+    fn start(
+        &mut self,
+        op: &Op,
+        seed: u64,
+        wal: &Wal,
+        done: impl FnOnce(Result<(), WriteError>) + Send + 'static,
+    ) -> Result<(), WriteError> {
+        let number = self.states.len();
+        let group = op.group();
+        if op.has_blobs() {
+            self.last_blobs.insert(group, number);
+        }
+        if self.last_blobs.get(&group).is_none_or(|last| *last <= self.acknowledged_of(group)) {
+            self.direct.push((number, group));
+        }
+
+        let acknowledged = Arc::clone(&self.acknowledged);
+        // A lazy value may be lost.
+        let is_lazy = op.is_lazy();
+        let note = move |answer: Result<(), WriteError>| {
+            if answer.is_ok() && !is_lazy {
+                lock(&acknowledged).insert(group, number);
+            }
+            done(answer);
+        };
+
+        let mut model = self.states[number - 1].clone();
+        let started = op.apply(seed * 1000 + number as u64, &mut model, wal, note);
+        self.states.push(model);
+        started
+    }
+
+    fn acknowledged_of(&self, group: GroupId) -> usize {
+        lock(&self.acknowledged).get(&group).copied().unwrap_or(0)
+    }
+
+    fn last_acknowledged(&self) -> usize {
+        lock(&self.acknowledged).values().copied().max().unwrap_or(0)
+    }
+
+    /// Returns whether `found` may be left if no operation after `last` is durable, and that one is.
+    fn allows(&self, found: &Model, last: usize) -> bool {
+        let groups: BTreeSet<GroupId> = self.states.iter().chain([found]).flat_map(Model::keys).copied().collect();
+        groups.into_iter().all(|group| {
+            let last_direct = self.direct.iter().rfind(|(number, of)| *number <= last && *of == group);
+            let first = last_direct.map_or(0, |(number, _)| *number).max(self.acknowledged_of(group));
+            self.states[first..=last].iter().any(|state| state.get(&group) == found.get(&group))
+        })
+    }
 }
 
 /// Runs the operations that `seed` selects, `burst` at a time without waiting, until all are done or one fails.
 fn run(disk: &MemDisk, before: Model, seed: u64, ops: usize, burst: usize) -> Run {
     let mut random = fastrand::Rng::with_seed(seed);
-    let mut run = Run { states: vec![before], acknowledged: 0 };
+    let mut run = Run::new(before);
     let Ok((wal, _)) = try_open(disk) else { return run };
-    let acknowledged = Arc::new(AtomicUsize::new(0));
 
     for number in 1..=ops {
         let op = Op::draw(random.u64(..));
-        let mut model = run.states[number - 1].clone();
-        let version = seed * 1000 + number as u64;
-
-        let answered = Arc::clone(&acknowledged);
-        // A lazy value may be lost.
-        let durable_upto = if op.is_lazy() { 0 } else { number };
-        let note = move |answer: &Result<(), _>| {
-            if answer.is_ok() {
-                answered.fetch_max(durable_upto, Ordering::SeqCst);
-            }
-        };
-
         let result = if number % burst == 0 && !op.is_lazy() {
-            wait(|done| {
-                op.apply(version, &mut model, &wal, move |answer| {
-                    note(&answer);
-                    done(answer);
-                })
-            })
+            wait(|done| run.start(&op, seed, &wal, done))
         } else {
-            op.apply(version, &mut model, &wal, move |answer| note(&answer))
+            run.start(&op, seed, &wal, drop)
         };
-        run.states.push(model);
         if result.is_err() {
             break;
         }
     }
 
     drop(wal);
-    run.acknowledged = acknowledged.load(Ordering::SeqCst);
     run
 }
+
+/// As [`run`], but without threads: a driver writes once after each `burst` operations.
+fn run_driven(disk: &MemDisk, before: Model, seed: u64, ops: usize, burst: usize) -> Run {
+    let mut random = fastrand::Rng::with_seed(seed);
+    let mut run = Run::new(before);
+    let Ok((wal, mut driver, _)) = Wal::open_driven(config(), Arc::new(disk.clone()), || ()) else { return run };
+
+    for number in 1..=ops {
+        if run.start(&Op::draw(random.u64(..)), seed, &wal, drop).is_err() {
+            break;
+        }
+        if number % burst == 0 {
+            driver.write();
+        }
+    }
+
+    while driver.write() {}
+    run
+}
+
+/// [`run`] or [`run_driven`].
+type Workload = fn(&MemDisk, Model, u64, usize, usize) -> Run;
 
 /// The number of recovered disks.
 static IMAGES: AtomicUsize = AtomicUsize::new(0);
@@ -74,17 +142,18 @@ fn recover(disk: &MemDisk, run: &Run, what: &str) -> Model {
         Err(error) => panic!("{what}: a power loss is not damage, but opening failed: {error}"),
     };
     let found = observe(&wal);
-    let allowed = &run.states[run.acknowledged..];
+    let acknowledged = run.last_acknowledged();
     assert!(
-        allowed.contains(&found),
-        "{what}: acknowledged {}, found {found:#?}, not in {allowed:#?}",
-        run.acknowledged
+        (acknowledged..run.states.len()).any(|last| run.allows(&found, last)),
+        "{what}: acknowledged {:?}, found {found:#?}, not in {:#?}",
+        run.acknowledged,
+        run.states
     );
     found
 }
 
 /// Runs `count` workloads, starting with seed `first`. The variable `POWER_SEEDS` overrides the count (`make power`).
-fn lose_power_everywhere(first: u64, count: u64, ops: usize, burst: usize) {
+fn lose_power_everywhere(workload: Workload, first: u64, count: u64, ops: usize, burst: usize) {
     let overridden =
         std::env::var("POWER_SEEDS").ok().map(|count| count.parse::<u64>().expect("POWER_SEEDS is a number"));
 
@@ -94,7 +163,7 @@ fn lose_power_everywhere(first: u64, count: u64, ops: usize, burst: usize) {
             for moment in [Moment::Before, Moment::After] {
                 let disk = MemDisk::new();
                 disk.cut_power_at(cut, moment);
-                let first = run(&disk, Model::new(), seed, ops, burst);
+                let first = workload(&disk, Model::new(), seed, ops, burst);
                 reached |= disk.is_off();
 
                 let what = format!("seed {seed} burst {burst} cut {cut} {moment:?}");
@@ -129,7 +198,7 @@ fn lose_power_during_later_writes(recovered: &MemDisk, found: Model, cut: usize,
 
 #[test]
 fn power_loss_at_every_operation_keeps_what_was_acknowledged() {
-    lose_power_everywhere(0, 6, 24, 1);
+    lose_power_everywhere(run, 0, 6, 24, 1);
     print_image_count();
 }
 
@@ -137,7 +206,14 @@ fn power_loss_at_every_operation_keeps_what_was_acknowledged() {
 /// the same.
 #[test]
 fn power_loss_at_every_operation_of_shared_batches_keeps_what_was_acknowledged() {
-    lose_power_everywhere(1000, 4, 24, 5);
+    lose_power_everywhere(run, 1000, 4, 24, 5);
+    print_image_count();
+}
+
+/// Here the seed alone decides which writes pass the blobs of other groups.
+#[test]
+fn power_loss_at_every_operation_of_a_driven_log_keeps_what_was_acknowledged() {
+    lose_power_everywhere(run_driven, 2000, 4, 32, 4);
     print_image_count();
 }
 

@@ -106,7 +106,12 @@ impl Op {
         matches!(self, Self::Put { slot, .. } if slot.is_lazy())
     }
 
-    fn group(&self) -> GroupId {
+    /// Returns whether some of its entries may have blobs.
+    pub(crate) fn has_blobs(&self) -> bool {
+        matches!(self, Self::Append { bytes, .. } if *bytes > 100)
+    }
+
+    pub(crate) fn group(&self) -> GroupId {
         let (Self::Append { group, .. }
         | Self::Truncate { group, .. }
         | Self::Purge { group, .. }
@@ -137,7 +142,7 @@ impl Op {
                 group.entries.extend((first..first + count).map(text));
                 let blob_of = |entry: &Entry| {
                     let blob = Blob { bytes: *bytes, begins_file: entry.index.is_multiple_of(5) };
-                    (*bytes > 100 && !entry.index.is_multiple_of(3)).then_some(blob)
+                    (self.has_blobs() && !entry.index.is_multiple_of(3)).then_some(blob)
                 };
                 let entries = (first..first + count).map(|index| entry(index, text(index))).collect();
                 log.append_with_blobs(entries, blob_of, done)

@@ -3,6 +3,8 @@
 
 use std::sync::Arc;
 
+use tiebeam_world::lock;
+
 use super::Writer;
 use super::usage::record_bytes;
 use crate::format::RecordKind;
@@ -137,7 +139,7 @@ impl Writer {
             let at = position(entry, state.located_purged);
             state.located[at] = moved;
             // The new record holds the whole payload, so a blob that the entry had is no longer needed.
-            self.blob_files.release(state.blobs.remove(&entry.index));
+            lock(&self.blob_files).release(state.blobs.remove(&entry.index));
             self.usage.add(segment, [&moved]);
         }
 
