@@ -9,7 +9,7 @@ use tiebeam_wire::GroupId;
 
 use super::blob::BlobLocation;
 use super::held_writes::{BlobJob, HeldWrites};
-use super::write::Write;
+use super::write::{Change, Write};
 use super::writer_id::WriterId;
 use super::{Config, QUEUE_BATCHES_MAX, WriteError};
 
@@ -239,6 +239,16 @@ impl Queue {
     pub(crate) fn take_batch_if_due(&self) -> Option<Vec<Write>> {
         let state = self.lock();
         if self.is_due(&state) { self.batch(state) } else { None }
+    }
+
+    /// Returns the changes of the next batch if it is full, so that no later write can join it.
+    pub(crate) fn peek_full_batch(&self) -> Option<Vec<(GroupId, Change)>> {
+        let state = self.lock();
+        let count = self.batch_len(&state);
+        if count == state.writes.len() {
+            return None;
+        }
+        Some(state.writes.range(..count).map(|write| (write.group.id, write.change.clone())).collect())
     }
 
     fn batch(&self, mut state: MutexGuard<'_, State>) -> Option<Vec<Write>> {

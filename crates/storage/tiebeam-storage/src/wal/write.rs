@@ -11,7 +11,7 @@ use super::{Blob, Entry, StateSlot, WriteError};
 pub(crate) type Callback = Box<dyn FnOnce(Result<(), WriteError>) + Send>;
 
 /// The change that a write makes.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) enum Change {
     Append {
         entries: Vec<Entry>,

@@ -1,6 +1,7 @@
 mod blob_files;
 mod blob_writer;
 mod closer;
+mod encoded_batch;
 mod relocate;
 mod usage;
 
@@ -29,6 +30,7 @@ use crate::format::{BatchBuilder, RecordKind};
 use blob_files::BlobFiles;
 use blob_writer::{BlobThreads, BlobWriter};
 use closer::Closer;
+use encoded_batch::{BatchPosition, EncodedBatch, PreparedBatch};
 use usage::SegmentUsage;
 
 /// The length of the eviction queue. Beyond it, the oldest entries leave the cache early.
@@ -117,6 +119,7 @@ pub(crate) struct Writer {
     /// The order in which cached entries reached the disk: a group, and the index of its last entry at that point.
     eviction_queue: VecDeque<(Arc<Group>, u64)>,
     buffer: Vec<u8>,
+    prepared: Option<PreparedBatch>,
 }
 
 impl Writer {
@@ -153,6 +156,7 @@ impl Writer {
             groups,
             eviction_queue: VecDeque::new(),
             buffer: Vec::new(),
+            prepared: None,
             shared,
         }
     }
@@ -229,39 +233,62 @@ impl Writer {
             })?;
         }
 
-        let bytes = batch.iter().map(|write| write.bytes).sum();
-        let mut locations = Vec::new();
-        self.write_records(bytes, |records| {
-            for write in batch {
-                push(records, write, &mut locations);
-            }
-        })?;
+        self.make_room(batch.iter().map(|write| write.bytes).sum())?;
+        let encoded = self.encode(batch);
+        self.prepare_next_batch(self.position().behind(&encoded.bytes));
+        self.write_and_sync(encoded.bytes)?;
 
         self.blob_bytes += blobs().map(|blob| u64::from(blob.length)).sum::<u64>();
-        for location in &mut locations {
-            location.segment = self.current.seq;
-        }
-        Ok(locations)
+        Ok(encoded.locations)
     }
 
-    /// Writes and syncs the records that `fill` adds, and never starts a new segment for them.
-    fn write_to_current_segment(&mut self, fill: impl FnOnce(&mut BatchBuilder)) -> Result<(), WriteError> {
-        self.write_records(0, fill)
-    }
-
-    /// Writes and syncs the records that `fill` adds. Starts a new segment first if the current one has no room for
-    /// `bytes`, unless that is 0.
-    fn write_records(&mut self, bytes: u64, fill: impl FnOnce(&mut BatchBuilder)) -> Result<(), WriteError> {
+    /// Starts a new segment if the current one has no room for `bytes`, unless that is 0.
+    fn make_room(&mut self, bytes: u64) -> Result<(), WriteError> {
         let is_full = self.current.len + self.blob_bytes + bytes > self.shared.config.segment_bytes_max
             && !self.current.has_only_checkpoint();
         if is_full && bytes > 0 {
             self.roll()?;
         }
+        Ok(())
+    }
 
-        let buffer = std::mem::take(&mut self.buffer);
-        let mut records = BatchBuilder::new(self.current.seq, self.current.len, self.next_batch, buffer);
+    /// Returns where the next batch is written.
+    const fn position(&self) -> BatchPosition {
+        BatchPosition { segment: self.current.seq, offset: self.current.len, number: self.next_batch }
+    }
+
+    /// Returns the records of `batch`, which may have been prepared.
+    fn encode(&mut self, batch: &[Write]) -> EncodedBatch {
+        let position = self.position();
+        if let Some(prepared) = self.prepared.take()
+            && let Some(encoded) = prepared.finish(position, batch.len())
+        {
+            return encoded;
+        }
+
+        let changes = batch.iter().map(|write| (write.group.id, &write.change));
+        EncodedBatch::new(position, changes, std::mem::take(&mut self.buffer))
+    }
+
+    /// Lets another thread encode the next batch for `position`, if that batch is full. Any other batch still takes the
+    /// writes that arrive during the sync, and so a lone write passes through no further thread.
+    fn prepare_next_batch(&mut self, position: BatchPosition) {
+        if !self.shared.queue.is_driven()
+            && let Some(changes) = self.shared.queue.peek_full_batch()
+        {
+            self.prepared = PreparedBatch::start(position, changes, std::mem::take(&mut self.buffer));
+        }
+    }
+
+    /// Writes and syncs the records that `fill` adds, and never starts a new segment for them.
+    fn write_to_current_segment(&mut self, fill: impl FnOnce(&mut BatchBuilder)) -> Result<(), WriteError> {
+        let mut records = self.position().begin(std::mem::take(&mut self.buffer));
         fill(&mut records);
-        let bytes = records.finish();
+        self.write_and_sync(records.finish())
+    }
+
+    /// Writes and syncs a batch that was encoded for the [position](Self::position).
+    fn write_and_sync(&mut self, bytes: Vec<u8>) -> Result<(), WriteError> {
         if bytes.is_empty() {
             return Ok(());
         }
@@ -444,35 +471,6 @@ impl Writer {
     }
 }
 
-fn push(records: &mut BatchBuilder, write: &Write, locations: &mut Vec<Location>) {
-    let group = write.group.id;
-
-    match &write.change {
-        // Replacements are written after this batch, because only then is it known which entries exist.
-        Change::Barrier | Change::Replace(_) => {}
-        Change::Append { entries, blobs, blob_locations } => {
-            let mut blobs = blobs.iter().zip(blob_locations).peekable();
-            for entry in entries {
-                let offset = match blobs.next_if(|((index, _), _)| *index == entry.index) {
-                    Some((_, blob)) => {
-                        records.push(RecordKind::EntryWithBlob, group, entry.index, &blob.encode_with(&entry.payload))
-                    }
-                    None => records.push(RecordKind::Entry, group, entry.index, &entry.payload),
-                };
-                locations.push(Location {
-                    segment: 0,
-                    offset: u32::try_from(offset).expect("a segment and a write are at most 1 GiB each"),
-                    length: u32::try_from(entry.payload.len()).expect("a write is at most 1 GiB"),
-                });
-            }
-        }
-        Change::State(slot, value) => _ = records.push(RecordKind::State, group, u64::from(slot.number()), value),
-        Change::Truncate { after } => _ = records.push(RecordKind::Truncate, group, *after, b""),
-        Change::Purge { upto, value } => _ = records.push(RecordKind::Purge, group, *upto, value),
-        Change::Remove => _ = records.push(RecordKind::Remove, group, 0, b""),
-    }
-}
-
 fn complete_all(writes: Vec<Write>, result: &Result<(), WriteError>) {
     for write in writes {
         let group = write.group.id;
@@ -481,5 +479,72 @@ fn complete_all(writes: Vec<Write>, result: &Result<(), WriteError>) {
         if catch_unwind(AssertUnwindSafe(|| done(result.clone()))).is_err() {
             tracing::error!(%group, "callback of a write panicked");
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fault::MemDisk;
+    use crate::wal::{Config, Entry, GroupLog, Wal};
+
+    /// Opens a log in which an entry fills a batch, and queues `count` entries. The test takes the writer's steps.
+    fn open(disk: &MemDisk, count: u8) -> (GroupLog, Writer) {
+        let config = Config { batch_bytes_max: 200, cache_bytes_max: 0, ..Config::new("/node") };
+        let (shared, writer, _) = Wal::load(config, Arc::new(disk.clone()), None).unwrap();
+        let group = Arc::new(Group::empty(GroupId(1)));
+        shared.groups().insert(group.id, Arc::clone(&group));
+
+        let log = GroupLog::new(group, shared);
+        for entry in entries(count) {
+            log.append(vec![entry], drop).unwrap();
+        }
+        (log, writer)
+    }
+
+    fn entries(count: u8) -> Vec<Entry> {
+        (1..=count).map(|index| Entry { index: index.into(), payload: vec![index; 100].into() }).collect()
+    }
+
+    fn write_batch(writer: &mut Writer) {
+        let batch = writer.shared.queue.take_batch_if_due().unwrap();
+        assert!(writer.process_batch(batch));
+    }
+
+    fn recover(disk: &MemDisk) -> Vec<Entry> {
+        let (wal, _) = Wal::open(Config::new("/node"), Arc::new(disk.crash(0))).unwrap();
+        wal.group(GroupId(1)).read(1..u64::MAX, usize::MAX).unwrap()
+    }
+
+    #[test]
+    fn full_batch_is_prepared_for_the_position_behind_the_current_one() {
+        let (_, mut writer) = open(&MemDisk::new(), 3);
+        write_batch(&mut writer);
+        assert!(writer.prepared.take().unwrap().finish(writer.position(), 1).is_some());
+    }
+
+    #[test]
+    fn batch_that_may_still_grow_is_not_prepared() {
+        let (_, mut writer) = open(&MemDisk::new(), 2);
+        write_batch(&mut writer);
+        assert!(writer.prepared.is_none());
+    }
+
+    #[test]
+    fn prepared_batches_are_readable_also_if_other_records_or_a_new_segment_come_before_them() {
+        let disk = MemDisk::new();
+        let (log, mut writer) = open(&disk, 6);
+        write_batch(&mut writer);
+        write_batch(&mut writer);
+
+        let vote = u64::from(StateSlot::Vote.number());
+        writer.write_to_current_segment(|records| _ = records.push(RecordKind::State, GroupId(2), vote, b"")).unwrap();
+        write_batch(&mut writer);
+
+        writer.roll().unwrap();
+        (0..3).for_each(|_| write_batch(&mut writer));
+
+        assert_eq!(log.read(1..u64::MAX, usize::MAX).unwrap(), entries(6));
+        assert_eq!(recover(&disk), entries(6));
     }
 }
