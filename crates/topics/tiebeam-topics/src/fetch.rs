@@ -20,6 +20,7 @@ mod committed;
 mod probe;
 mod protocol;
 mod queue_watch;
+pub(crate) mod record_cache;
 mod server;
 
 use std::time::Duration;

@@ -24,7 +24,6 @@ mod manage;
 mod options;
 mod outage;
 mod read;
-mod record_cache;
 mod search;
 mod settle;
 mod source;
@@ -43,8 +42,6 @@ use tiebeam_wire::ClusterVersion;
 pub use self::error::QueueError;
 pub use self::job::{InvalidReceipt, Job, Receipt};
 pub use self::options::{DELIVERIES_MAX, LEASE_MAX, LEASE_MIN, QueueOptions, TakeOptions, WAIT_MAX, WorkOptions};
-#[doc(hidden)]
-pub use self::record_cache::JOBS_CACHED_FOR;
 pub use self::settle::Outcome;
 use self::source::Source;
 pub use self::status::{QueuePartition, QueueStatus};
@@ -54,6 +51,8 @@ pub use self::worker::Worker;
 use crate::Topics;
 use crate::catalog::{TOPIC_NAME_BYTES_MAX, TopicError, TopicMeta};
 use crate::client::GroupCounters;
+#[doc(hidden)]
+pub use crate::fetch::record_cache::JOBS_CACHED_FOR;
 use crate::group::{GROUP_NAME_BYTES_MAX, check_name, dead_letter_topic};
 use crate::partition::{Change, QueueCommand, QueueReply, decode_reply};
 pub use crate::partition::{DELIVERIES_MAX_DEFAULT, JOBS_MAX, JobCounts, LEASE_MS_DEFAULT, OPEN_JOBS_MAX, QUEUES_MAX};

@@ -8,9 +8,9 @@ use tiebeam_wire::GroupId;
 use super::Queue;
 use super::error::QueueError;
 use super::read::Found;
-use super::record_cache::bytes_of;
 use super::source::Source;
 use crate::Topics;
+use crate::fetch::record_cache::bytes_of;
 use crate::group::{DeadLetters, Delivery};
 use crate::partition::{Change, QueueReply, Taken, redriven_queue};
 

@@ -12,11 +12,11 @@ use super::error::QueueError;
 use super::job::{Job, Receipt};
 use super::options::{TakeOptions, WAIT_MAX, lease_ms, within};
 use super::read::Found;
-use super::record_cache::bytes_of;
 use super::search::Search;
 use super::source::{QUERY_TIMEOUT, Source};
 use crate::Offset;
 use crate::catalog::TopicError;
+use crate::fetch::record_cache::bytes_of;
 use crate::partition::{Change, JOBS_MAX, Lease, QueueReply, Settlement, Taken};
 
 /// The size of records at which a take is complete.

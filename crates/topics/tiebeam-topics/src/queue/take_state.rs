@@ -3,8 +3,8 @@ use std::sync::{Arc, Mutex};
 
 use tiebeam_world::lock;
 
-use super::record_cache::RecordCache;
 use super::search::{Leaders, Search};
+use crate::fetch::record_cache::RecordCache;
 
 /// The number of queues at which a client forgets those that no take uses.
 const QUEUES_REMEMBERED_MAX: usize = 256;

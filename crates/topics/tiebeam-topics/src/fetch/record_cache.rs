@@ -7,9 +7,9 @@ use std::time::Duration;
 use tiebeam_wire::{GroupId, Instant};
 use tiebeam_world::lock;
 
+use super::client::{FetchClient, FetchFailed};
 use crate::Offset;
 use crate::batch::{Record, RecordBatch};
-use crate::fetch::{FetchClient, FetchFailed};
 
 /// The size of all cached records; the oldest go first.
 const BYTES_MAX: usize = 16 * 1024 * 1024;
@@ -21,14 +21,14 @@ pub const JOBS_CACHED_FOR: Duration = Duration::from_secs(2);
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Default)]
-pub(super) struct RecordCache(Mutex<VecDeque<Arc<Fetched>>>);
+pub(crate) struct RecordCache(Mutex<VecDeque<Arc<Fetched>>>);
 
 /// All records that a partition has from `from` up to `to`.
 #[derive(Debug)]
-pub(super) struct Fetched {
+pub(crate) struct Fetched {
     group: GroupId,
     from: Offset,
-    pub(super) to: Offset,
+    pub(crate) to: Offset,
     records: Vec<Record>,
     bytes: usize,
     at: Instant,
@@ -36,7 +36,7 @@ pub(super) struct Fetched {
 
 /// Why the record of a job can't be read now. Trying again can help.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum NotFetched {
+pub(crate) enum NotFetched {
     #[error(transparent)]
     Failed(FetchFailed),
     #[error("the replica that answered doesn't have offset {offset} yet")]
@@ -45,14 +45,14 @@ pub(super) enum NotFetched {
 
 impl Fetched {
     /// Returns the records from `offset` on.
-    pub(super) fn starting_at(&self, offset: Offset) -> &[Record] {
+    pub(crate) fn starting_at(&self, offset: Offset) -> &[Record] {
         &self.records[self.records.partition_point(|record| record.offset < offset)..]
     }
 }
 
 impl RecordCache {
     /// Returns records that cover `offset`, which the partition has reached.
-    pub(super) async fn covering(&self, reader: &mut FetchClient, offset: Offset) -> Result<Arc<Fetched>, NotFetched> {
+    pub(crate) async fn covering(&self, reader: &mut FetchClient, offset: Offset) -> Result<Arc<Fetched>, NotFetched> {
         let group = reader.group();
         let at = tiebeam_world::now();
         {
@@ -90,7 +90,7 @@ impl RecordCache {
 }
 
 /// Returns the size of the key, the value and the headers of a record.
-pub(super) fn bytes_of(record: &Record) -> usize {
+pub(crate) fn bytes_of(record: &Record) -> usize {
     let values = [&record.key, &record.value].into_iter().chain(record.headers.iter().map(|header| &header.value));
     let names: usize = record.headers.iter().map(|header| header.key.len()).sum();
     names + values.flatten().map(|bytes| bytes.len()).sum::<usize>()
