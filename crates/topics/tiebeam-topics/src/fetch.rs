@@ -17,11 +17,14 @@
 mod ahead;
 mod client;
 mod committed;
+pub(crate) mod leader_request;
+mod leader_service;
 mod probe;
 mod protocol;
 mod queue_watch;
 pub(crate) mod record_cache;
 mod server;
+mod takes;
 
 use std::time::Duration;
 

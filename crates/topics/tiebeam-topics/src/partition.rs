@@ -265,6 +265,11 @@ impl Partition {
         self.queues.ready_at_ms(queue, &self.stable_offsets())
     }
 
+    /// Returns about how many jobs of `queue` takes would get at `now_ms`; `None` if the partition lacks the queue.
+    pub(crate) fn queue_ready_jobs(&self, queue: &str, now_ms: i64) -> Option<u64> {
+        self.queues.ready_jobs(queue, now_ms, &self.stable_offsets())
+    }
+
     /// Returns the offsets that consumers and queues may read.
     fn stable_offsets(&self) -> Range<Offset> {
         self.start()..self.stable_end()

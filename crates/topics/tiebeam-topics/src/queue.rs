@@ -17,6 +17,7 @@
 //! - Jobs have no order, not even those with equal keys. One that stays leased or delayed holds up no other.
 //! - A dead letter is stored before its job is removed. A crash in between repeats the letter.
 
+mod backlog;
 mod dead_jobs;
 mod error;
 mod job;

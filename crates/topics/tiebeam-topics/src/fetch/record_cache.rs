@@ -11,6 +11,9 @@ use super::client::{FetchClient, FetchFailed};
 use crate::Offset;
 use crate::batch::{Record, RecordBatch};
 
+/// About how many bytes of a partition are read at a time.
+pub(crate) const FETCH_BYTES: u32 = 128 * 1024;
+
 /// The size of all cached records; the oldest go first.
 const BYTES_MAX: usize = 16 * 1024 * 1024;
 
@@ -44,6 +47,30 @@ pub(crate) enum NotFetched {
 }
 
 impl Fetched {
+    /// Keeps the records of `batches`, which were requested at the time `at` from the offset `from` on, in a partition
+    /// that begins at `start`. Returns `None` if they don't cover `from`.
+    pub(super) fn new(
+        group: GroupId,
+        from: Offset,
+        start: Offset,
+        batches: &[RecordBatch],
+        at: Instant,
+    ) -> Option<Self> {
+        // The first batch may begin with records that were deleted.
+        let first = start.max(from);
+        let to = batches.last().map_or(first, |last| last.end_offset().max(first));
+        if to <= from {
+            return None;
+        }
+
+        let records: Vec<_> =
+            batches.iter().flat_map(RecordBatch::records).filter(|record| record.offset >= first).collect();
+        // A record keeps its whole batch in memory, which may be compressed here.
+        let stored: usize = batches.iter().map(|batch| batch.bytes().len()).sum();
+        let bytes = stored.max(records.iter().map(bytes_of).sum()) + size_of_val(&records[..]);
+        Some(Self { group, from, to, records, bytes, at })
+    }
+
     /// Returns the records from `offset` on.
     pub(crate) fn starting_at(&self, offset: Offset) -> &[Record] {
         &self.records[self.records.partition_point(|record| record.offset < offset)..]
@@ -55,37 +82,33 @@ impl RecordCache {
     pub(crate) async fn covering(&self, reader: &mut FetchClient, offset: Offset) -> Result<Arc<Fetched>, NotFetched> {
         let group = reader.group();
         let at = tiebeam_world::now();
-        {
-            let mut cached = lock(&self.0);
-            cached.retain(|fetched| at.since(fetched.at) < JOBS_CACHED_FOR);
-            if let Some(found) =
-                cached.iter().find(|entry| entry.group == group && (entry.from..entry.to).contains(&offset))
-            {
-                return Ok(Arc::clone(found));
-            }
+        if let Some(cached) = self.find(group, offset) {
+            return Ok(cached);
         }
 
         let batches = reader.fetch_next(offset, CATCH_UP_TIMEOUT).await.map_err(NotFetched::Failed)?;
-        // The first batch may begin with records that were deleted.
-        let first = reader.trimmed().map_or(offset, |start| start.max(offset));
-        let to = batches.last().map_or(first, |last| last.end_offset().max(first));
-        if to <= offset {
-            return Err(NotFetched::Behind { offset });
-        }
+        let start = reader.trimmed().unwrap_or_default();
+        let fetched = Fetched::new(group, offset, start, &batches, at).ok_or(NotFetched::Behind { offset })?;
 
-        let records: Vec<_> =
-            batches.iter().flat_map(RecordBatch::records).filter(|record| record.offset >= first).collect();
-        // A record keeps its whole batch in memory, which may be compressed here.
-        let stored: usize = batches.iter().map(|batch| batch.bytes().len()).sum();
-        let bytes = stored.max(records.iter().map(bytes_of).sum()) + size_of_val(&records[..]);
-        let fetched = Arc::new(Fetched { group, from: offset, to, records, bytes, at });
+        let fetched = Arc::new(fetched);
+        self.insert(Arc::clone(&fetched));
+        Ok(fetched)
+    }
 
+    /// Returns cached records that cover `offset`.
+    pub(super) fn find(&self, group: GroupId, offset: Offset) -> Option<Arc<Fetched>> {
+        let now = tiebeam_world::now();
         let mut cached = lock(&self.0);
-        cached.push_back(Arc::clone(&fetched));
+        cached.retain(|fetched| now.since(fetched.at) < JOBS_CACHED_FOR);
+        cached.iter().find(|entry| entry.group == group && (entry.from..entry.to).contains(&offset)).cloned()
+    }
+
+    pub(super) fn insert(&self, fetched: Arc<Fetched>) {
+        let mut cached = lock(&self.0);
+        cached.push_back(fetched);
         while cached.iter().map(|entry| entry.bytes).sum::<usize>() > BYTES_MAX {
             cached.pop_front();
         }
-        Ok(fetched)
     }
 }
 

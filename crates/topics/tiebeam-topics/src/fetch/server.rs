@@ -6,13 +6,15 @@ use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use tiebeam_cluster::{Cluster, Service};
-use tiebeam_log::Group;
+use tiebeam_log::{BatchingGuard, Group};
 use tiebeam_wire::{GroupId, NodeId, codec};
 use tiebeam_world::{read_lock, write_lock};
 use tokio::sync::watch;
 
+use super::leader_service;
 use super::protocol::{COMPACTION_PROBE, View};
 use super::queue_watch::{QUEUE_WATCH, QueueWatch, Replica};
+use super::record_cache::RecordCache;
 use super::{FetchError, FetchReply, FetchRequest, blocking, is_quick_to_read, read_bytes, wait_for};
 use crate::partition::Partition;
 
@@ -20,6 +22,8 @@ use crate::partition::Partition;
 #[derive(Clone, Debug, Default)]
 pub struct FetchServer {
     groups: Arc<RwLock<BTreeMap<GroupId, Served>>>,
+    /// The records that the leaders on this node have read for takes.
+    records: Arc<RecordCache>,
 }
 
 /// The partitions of a [`FetchServer`], for a client that may outlive the node.
@@ -32,7 +36,8 @@ impl LocalReplicas {
     }
 
     pub(crate) fn find(&self, group: GroupId) -> Option<Group<Partition>> {
-        FetchServer { groups: self.0.upgrade()? }.find(group)
+        let groups = self.0.upgrade()?;
+        read_lock(&groups).get(&group).map(|served| served.group.clone())
     }
 }
 
@@ -41,6 +46,8 @@ struct Served {
     group: Group<Partition>,
     /// Dropping it ends the fetches that wait for a record.
     present: watch::Sender<()>,
+    /// Dropping it ends the answers to requests for the leader.
+    _leader_service: BatchingGuard,
 }
 
 impl FetchServer {
@@ -48,7 +55,8 @@ impl FetchServer {
     pub fn insert(&self, group: Group<Partition>) {
         let mut groups = write_lock(&self.groups);
         let present = groups.remove(&group.id()).map_or_else(|| watch::Sender::new(()), |served| served.present);
-        groups.insert(group.id(), Served { group, present });
+        let service = leader_service::serve(&group, Arc::clone(&self.records));
+        groups.insert(group.id(), Served { group, present, _leader_service: service });
     }
 
     /// Stops serving the group. Fetches that wait for a record are answered with [`FetchReply::NotHere`].

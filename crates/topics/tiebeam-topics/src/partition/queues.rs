@@ -167,6 +167,12 @@ impl Queues {
         }
     }
 
+    /// Returns about how many jobs of the queue `name` takes would get; `None` if the partition lacks the queue.
+    pub(super) fn ready_jobs(&self, name: &str, now_ms: i64, kept: &Range<Offset>) -> Option<u64> {
+        let queue = self.0.get(name).filter(|queue| !queue.definition.is_pending)?;
+        Some(queue.ready_jobs(now_ms, kept))
+    }
+
     /// Describes the queue `only`, or all.
     pub(super) fn summaries(&self, only: Option<&str>, now_ms: i64, kept: &Range<Offset>) -> Vec<(String, Summary)> {
         let wanted = self.0.iter().filter(|(name, _)| only.is_none_or(|only| only == *name));

@@ -7,11 +7,9 @@ use super::error::QueueError;
 use super::source::Source;
 use crate::Offset;
 use crate::batch::Record;
+use crate::fetch::record_cache::FETCH_BYTES;
 use crate::group::{VALUE_OMITTED_HEADER, dead_letter};
 use crate::partition::Change;
-
-/// About how many bytes of a partition are fetched at a time.
-const FETCH_BYTES: u32 = 128 * 1024;
 
 /// The result of reading the record of a job.
 pub(super) enum Found {

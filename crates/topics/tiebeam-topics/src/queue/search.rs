@@ -80,6 +80,16 @@ impl Search {
         found
     }
 
+    /// As [`Search::next`], but returns none only at the deadline, and then at the latest.
+    pub(super) async fn next_or_end(&mut self, count: usize) -> Vec<Source> {
+        let left = self.until.since(tiebeam_world::now());
+        let found = tiebeam_world::timeout(left, self.next(count)).await.unwrap_or_default();
+        if found.is_empty() {
+            tiebeam_world::sleep_until(self.until).await;
+        }
+        found
+    }
+
     fn is_waiting(&self) -> bool {
         tiebeam_world::now() < self.until
     }

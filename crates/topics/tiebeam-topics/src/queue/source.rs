@@ -44,6 +44,10 @@ impl Source {
         redriven_queue(&self.state_name).is_some()
     }
 
+    pub(super) fn is_among(&self, sources: &[Self]) -> bool {
+        sources.iter().any(|other| other.meta.group == self.meta.group)
+    }
+
     /// Asks the leader about the queue, or about all queues if the name is empty.
     pub(super) async fn summaries(&self, client: &Client) -> Result<Summaries, QueueError> {
         let queue = Some(self.state_name.to_string()).filter(|name| !name.is_empty());

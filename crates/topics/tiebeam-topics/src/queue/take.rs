@@ -1,21 +1,27 @@
-//! Takes jobs in three steps: finds a partition that has some, leases their offsets there, and fetches their records.
+//! Takes jobs: finds a partition that has some, and leases them there.
+//!
+//! The leader answers with the records and with the number of jobs that are left. So while a queue has a backlog, a
+//! take needs one round trip, and any number of takes are in flight. The search goes on beside them, so that the other
+//! partitions get their turns.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::FutureExt;
 use futures::future::BoxFuture;
 use tiebeam_wire::Instant;
 use tiebeam_world::{error_chain, now, timeout};
 
-use super::Queue;
 use super::error::QueueError;
 use super::job::{Job, Receipt};
 use super::options::{TakeOptions, WAIT_MAX, lease_ms, within};
 use super::read::Found;
 use super::search::Search;
 use super::source::{QUERY_TIMEOUT, Source};
+use super::{ANSWER_TIMEOUT, Queue};
 use crate::Offset;
 use crate::catalog::TopicError;
+use crate::fetch::leader_request::{self, LeaderRequest, Leased, TakeAnswer, TakeRequest};
 use crate::fetch::record_cache::bytes_of;
 use crate::partition::{Change, JOBS_MAX, Lease, QueueReply, Settlement, Taken};
 
@@ -48,6 +54,16 @@ impl Queue {
             let deadline = now() + within("wait", options.wait, Duration::ZERO..=WAIT_MAX)?;
             let lease_ms = lease_ms(options.lease)?;
             self.check().await?;
+
+            if options.wait.is_zero() {
+                match self.take_from_backlog(count, lease_ms).await {
+                    Ok(jobs) if jobs.is_empty() => {}
+                    Err(error) if error.is_retryable() => {
+                        tracing::debug!(queue = ?self, %error, "backlog can't be taken, asking all partitions");
+                    }
+                    result => return result,
+                }
+            }
 
             while now() < deadline {
                 let Ok(found) = timeout(deadline.since(now()), self.wait_for_jobs(count)).await else { break };
@@ -84,11 +100,34 @@ impl Queue {
                 Some(search) if now() < search.until() => search,
                 outdated => outdated.insert(self.search(now() + SEARCH_INTERVAL).await?),
             };
-            match timeout(search.until().since(now()), search.next(count)).await {
-                Ok(found) if !found.is_empty() => return Ok(found),
-                _ => tiebeam_world::sleep_until(search.until()).await,
+
+            // The search comes first, or a partition with an endless backlog would keep the others from their turns.
+            let found = tokio::select! {
+                biased;
+                found = search.next_or_end(count) => found,
+                found = waiting.backlog.next(count) => found,
+            };
+            if !found.is_empty() {
+                return Ok(found);
             }
         }
+    }
+
+    /// Leases jobs without waiting for a search, if `count` of them are known to be ready.
+    async fn take_from_backlog(&self, count: usize, lease_ms: Option<u64>) -> Result<Vec<Job>, QueueError> {
+        let waiting = self.topics.inner.queues.waiting(&self.topic, &self.name);
+        let Some(mut enough) = waiting.backlog.covering(count) else { return Ok(Vec::new()) };
+        let current = self.sources().await?;
+        let Some(found) = self.wait_for_jobs(count).now_or_never() else { return Ok(Vec::new()) };
+
+        // The partitions whose turn it is may have too few jobs.
+        let mut found = found?;
+        enough.retain(|source| !source.is_among(&found));
+        found.append(&mut enough);
+
+        // The topic may have been deleted and created again.
+        found.retain(|source| source.is_among(&current));
+        self.lease_from(found, count, lease_ms).await
     }
 
     /// Returns the partitions that have jobs now, and the error of one that didn't answer.
@@ -178,14 +217,13 @@ impl Queue {
         jobs: &mut Vec<Job>,
     ) -> Result<(), QueueError> {
         let id = tiebeam_world::random();
-        let take = Change::Take { lease: id, jobs_max: count as u32, lease_ms };
-        let mut reply = self.propose(source, take.clone()).await?;
-        if reply == QueueReply::NoQueue {
-            tracing::debug!(queue = ?self, partition = source.partition, "partition lacks the queue, defining it");
-            self.copy_definition_to(source).await?;
-            reply = self.propose(source, take).await?;
-        }
-        let QueueReply::Taken { jobs: taken, lease_ms } = reply else { return Err(self.unexpected(source, &reply)) };
+        let request = TakeRequest { queue: source.state_name.to_string(), lease: id, jobs_max: count as u32, lease_ms };
+        let leased = self.request_lease(source, request).await;
+
+        let ready_jobs = leased.as_ref().map_or(0, |leased| leased.ready_jobs);
+        self.topics.inner.queues.waiting(&self.topic, &self.name).backlog.set(source, ready_jobs);
+        let Leased { jobs: taken, lease_ms, records, .. } = leased?;
+        let mut records = records.into_iter().peekable();
 
         let counters = self.counters();
         let now_ms = self.topics.inner.client.clock().now_ms();
@@ -203,7 +241,11 @@ impl Queue {
                 continue;
             }
 
-            match self.read_or_skip(source, offset).await {
+            let found = match records.next_if(|record| record.offset == offset) {
+                Some(record) => Ok(Found::Record(record.into())),
+                None => self.read_or_skip(source, offset).await,
+            };
+            match found {
                 Ok(Found::Record(record)) => {
                     bytes += bytes_of(&record);
                     let (partition, record) = source.original(record);
@@ -222,6 +264,36 @@ impl Queue {
 
         self.undo(source, unseen).await;
         result
+    }
+
+    /// Asks the leader for jobs with their records, and proposes the plain command if it doesn't answer that request.
+    /// Both have the same id, so they lease jobs only once.
+    async fn request_lease(&self, source: &Source, request: TakeRequest) -> Result<Leased, QueueError> {
+        let take = Change::Take { lease: request.lease, jobs_max: request.jobs_max, lease_ms: request.lease_ms };
+        let request = LeaderRequest::Take(request);
+        let route = source.meta.route();
+
+        let sent = request.send(&self.topics.inner.client, &route, ANSWER_TIMEOUT);
+        let answer = self.topics.unless_offline(&source.meta, sent).await.ok_or_else(|| source.offline())?;
+        if let Some(answer) = answer.map_err(|error| source.unavailable(error))? {
+            match leader_request::decode(&answer.reply) {
+                Some(TakeAnswer::Leased(leased)) => return Ok(leased),
+                Some(TakeAnswer::Idle) if !answer.was_tried_before => return Ok(Leased::default()),
+                // An earlier attempt may have leased the last jobs, and only the log can tell.
+                Some(TakeAnswer::Idle) | None => {
+                    tracing::debug!(queue = ?self, partition = source.partition, "take has no outcome, proposing it");
+                }
+            }
+        }
+
+        let mut reply = self.propose(source, take.clone()).await?;
+        if reply == QueueReply::NoQueue {
+            tracing::debug!(queue = ?self, partition = source.partition, "partition lacks the queue, defining it");
+            self.copy_definition_to(source).await?;
+            reply = self.propose(source, take).await?;
+        }
+        let QueueReply::Taken { jobs, lease_ms } = reply else { return Err(self.unexpected(source, &reply)) };
+        Ok(Leased { jobs, lease_ms, ..Leased::default() })
     }
 
     /// Ends leases without counting their deliveries. They expire if that fails.

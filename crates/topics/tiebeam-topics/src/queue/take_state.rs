@@ -3,6 +3,7 @@ use std::sync::{Arc, Mutex};
 
 use tiebeam_world::lock;
 
+use super::backlog::Backlog;
 use super::search::{Leaders, Search};
 use crate::fetch::record_cache::RecordCache;
 
@@ -17,11 +18,12 @@ pub(crate) struct Shared {
     queues: Mutex<BTreeMap<[Arc<str>; 2], Arc<Waiting>>>,
 }
 
-/// The takes of one queue wait in line, and only the first watches the partitions.
+/// The takes of one queue wait in line while no job is known, and only the first watches the partitions.
 #[derive(Default)]
 pub(super) struct Waiting {
     pub(super) search: tokio::sync::Mutex<Option<Search>>,
     pub(super) leaders: Leaders,
+    pub(super) backlog: Backlog,
 }
 
 impl Shared {

@@ -5,6 +5,7 @@
 mod cluster;
 mod compaction;
 mod consumer;
+mod edge;
 mod fetch;
 mod forwarding;
 mod mesh;
@@ -13,6 +14,7 @@ mod power;
 mod producer;
 #[cfg(feature = "protobuf")]
 mod protobuf;
+mod queue;
 mod read;
 mod retention;
 mod segments;

@@ -144,6 +144,16 @@ impl QueueState {
         self.deliverable(i64::MAX, 1).map(|(_, job)| job.due_ms()).min()
     }
 
+    /// Counts the new jobs, or else up to [`JOBS_MAX`] of those that are due again, which takes longer. The result is 0
+    /// exactly before [`Self::ready_at_ms`].
+    pub(super) fn ready_jobs(&self, now_ms: i64, kept: &Range<Offset>) -> u64 {
+        if self.has_new_job(self.open.latest_limit.unwrap_or(UNFINISHED_JOBS_MAX), kept) {
+            let untaken = self.untaken(kept);
+            return untaken.end.since(untaken.start);
+        }
+        self.deliverable(now_ms, JOBS_MAX).take(JOBS_MAX).count() as u64
+    }
+
     fn has_new_job(&self, unfinished_max: usize, kept: &Range<Offset>) -> bool {
         !self.untaken(kept).is_empty()
             && self.open.held().len() < OPEN_JOBS_MAX
