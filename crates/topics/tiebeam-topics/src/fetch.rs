@@ -19,6 +19,7 @@ mod client;
 mod committed;
 pub(crate) mod leader_request;
 mod leader_service;
+mod pages;
 mod probe;
 mod protocol;
 mod queue_watch;

@@ -55,6 +55,10 @@ impl StoredBatch {
         self.base.advance(u64::from(u32::from_be_bytes(array(&self.bytes, at::LAST_OFFSET_DELTA))) + 1)
     }
 
+    pub(crate) fn records_count(&self) -> u32 {
+        u32::from_be_bytes(array(&self.bytes, at::COUNT))
+    }
+
     /// Returns whether compaction has removed all its records.
     pub(crate) fn is_empty(&self) -> bool {
         array(&self.bytes, at::COUNT) == [0; 4]
@@ -62,7 +66,7 @@ impl StoredBatch {
 
     /// Returns whether compaction has removed any of its records.
     pub(crate) fn is_compacted(&self) -> bool {
-        u64::from(u32::from_be_bytes(array(&self.bytes, at::COUNT))) < self.end().since(self.base)
+        u64::from(self.records_count()) < self.end().since(self.base)
     }
 
     /// Returns the id of its producer, if it has records of a transaction or is a marker.

@@ -2,6 +2,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::future::join_all;
@@ -11,13 +12,17 @@ use super::offline::OFFLINE;
 use super::{Cursor, Start, Topics};
 use crate::batch::{Record, RecordBatch};
 use crate::catalog::{PartitionMeta, TopicError, TopicMeta};
-use crate::fetch::FETCH_WAIT_MAX;
+use crate::fetch::leader_request::{self, LeaderRequest, PageAnswer, PageRequest};
+use crate::fetch::{FETCH_WAIT_MAX, FetchClient};
 use crate::partition::Watermarks;
 use crate::settings::Storage;
 use crate::{Offset, Position};
 
 /// How long a replica may take to apply a record that its leader has acknowledged.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// How long the leader may take to answer with the records. A query and a fetch follow, which get more time.
+const LEADER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The least number of bytes to fetch from a partition at a time.
 const FETCH_BYTES_MIN: usize = 64 * 1024;
@@ -194,29 +199,91 @@ impl Topics {
         }
     }
 
+    /// Asks the leader for the watermarks together with the records. Returns `None` if that fails for any reason.
+    async fn ask_for_page(&self, partition: &PartitionMeta, request: PageRequest) -> Option<PageAnswer> {
+        let route = partition.route();
+        let request = LeaderRequest::Page(request);
+        let sent = self.unless_offline(partition, request.send(&self.inner.client, &route, LEADER_TIMEOUT)).await?;
+        let sent = sent.inspect_err(|error| tracing::debug!(%error, "no page has come, querying the leader"));
+
+        let page = leader_request::decode(&sent.ok()??.reply);
+        if page.is_none() {
+            tracing::debug!(group = %route.group, "replica has sent no page, querying the leader");
+        }
+        page
+    }
+
+    /// Reads the records that a partition has from a position on, within a number of bytes and of records.
+    async fn read_partition(
+        &self,
+        topic: &TopicMeta,
+        Position { partition, offset }: Position,
+        limits: (usize, usize),
+        offline: Offline,
+    ) -> Result<Fetched, ReadError> {
+        let meta = partition_of(topic, partition)?;
+        let (bytes_max, records_max) = limits;
+        let request = PageRequest {
+            offset,
+            bytes_max: bytes_max.try_into().unwrap_or(u32::MAX),
+            records_max: records_max as u64,
+        };
+
+        let PageAnswer { watermarks, batches } = match self.ask_for_page(meta, request).await {
+            Some(answer) => answer,
+            None => {
+                let watermarks = self.watermarks_for_read(meta, offline).await;
+                let watermarks = watermarks.map_err(|reason| unavailable(&topic.name, partition, reason))?;
+                PageAnswer { watermarks, batches: Bytes::new() }
+            }
+        };
+
+        // Such a cursor is from before a restart that has emptied the topic.
+        let is_outdated = offset > watermarks.end && self.settings(&topic.name).await?.storage == Storage::Memory;
+        let start = watermarks.start;
+        let from = if is_outdated { start } else { start.max(offset) };
+        if from >= watermarks.stable {
+            return Ok(Fetched { partition, start, from, records: Vec::new() });
+        }
+
+        let position = Position { partition, offset: from };
+        if let Some(batches) = self.page_reader(meta, limits).decode_from_leader(batches, from).await {
+            let fetched = Fetched::of(&batches, position, start, records_max);
+            if !fetched.records.is_empty() {
+                return Ok(fetched);
+            }
+        }
+
+        let fetched = self.fetch_records(topic, position, CATCH_UP_TIMEOUT, limits).await?;
+        // An empty page would tell the caller that it has seen all acknowledged records.
+        if fetched.records.is_empty() && fetched.from < watermarks.stable && records_max > 0 {
+            let reason = format!("the replica that answered doesn't have offset {} yet", fetched.from);
+            return Err(unavailable(&topic.name, partition, reason));
+        }
+        Ok(Fetched { start: fetched.start.max(start), ..fetched })
+    }
+
+    fn page_reader(&self, partition: &PartitionMeta, (bytes_max, records_max): (usize, usize)) -> FetchClient {
+        let mut reader = self.reader(partition, bytes_max.try_into().unwrap_or(u32::MAX));
+        // What the page has no room for would be decoded again for the next one.
+        reader.decoded_bytes_max = reader.decoded_bytes_max.min(bytes_max);
+        reader.records_wanted = records_max as u64;
+        reader
+    }
+
     /// Fetches the records from a position on, within a number of bytes and of records.
     async fn fetch_records(
         &self,
         topic: &TopicMeta,
-        Position { partition, offset }: Position,
+        position: Position,
         wait: Duration,
-        (bytes_max, records_max): (usize, usize),
+        limits: (usize, usize),
     ) -> Result<Fetched, ReadError> {
-        let mut reader = self.reader(partition_of(topic, partition)?, bytes_max.try_into().unwrap_or(u32::MAX));
-        // What the page has no room for would be decoded again for the next one.
-        reader.decoded_bytes_max = reader.decoded_bytes_max.min(bytes_max);
-        reader.records_wanted = records_max as u64;
-        let batches = reader.fetch_next(offset, wait).await;
-        let batches = batches.map_err(|error| unavailable(&topic.name, partition, error.to_string()))?;
-        let mut records =
-            batches.iter().flat_map(RecordBatch::records).skip_while(|record| record.offset < offset).peekable();
-        let start = reader.trimmed().unwrap_or_default();
-        let mut from = start.max(offset);
-        if records.peek().is_none() {
-            from = batches.last().map_or(from, RecordBatch::end_offset);
-        }
-        // A batch may have many more records than fit into the page.
-        Ok(Fetched { partition, start, from, records: records.take(records_max).collect() })
+        let (_, records_max) = limits;
+        let mut reader = self.page_reader(partition_of(topic, position.partition)?, limits);
+        let batches = reader.fetch_next(position.offset, wait).await;
+        let batches = batches.map_err(|error| unavailable(&topic.name, position.partition, error.to_string()))?;
+        Ok(Fetched::of(&batches, position, reader.trimmed().unwrap_or_default(), records_max))
     }
 
     /// As [`Topics::fetch_records`], but markers and aborted records don't end the wait.
@@ -253,25 +320,8 @@ impl Topics {
 
             let bytes_max = (options.bytes_max / cursor.0.len().max(1)).max(FETCH_BYTES_MIN);
             let limits = (bytes_max, options.records_max);
-            let available = cursor.0.iter().map(async |(partition, offset)| {
-                let extent = self.watermarks_for_read(partition_of(&meta, *partition)?, offline).await;
-                let extent = extent.map_err(|reason| unavailable(topic, *partition, reason))?;
-
-                // Such a cursor is from before a restart that has emptied the topic.
-                let is_outdated = *offset > extent.end && self.settings(topic).await?.storage == Storage::Memory;
-                let from = if is_outdated { extent.start } else { extent.start.max(*offset) };
-                if from >= extent.stable {
-                    return Ok(Fetched { partition: *partition, start: extent.start, from, records: Vec::new() });
-                }
-
-                let position = Position { partition: *partition, offset: from };
-                let fetched = self.fetch_records(&meta, position, CATCH_UP_TIMEOUT, limits).await?;
-                // An empty page would tell the caller that it has seen all acknowledged records.
-                if fetched.records.is_empty() && fetched.from < extent.stable && options.records_max > 0 {
-                    let reason = format!("the replica that answered doesn't have offset {} yet", fetched.from);
-                    return Err(unavailable(topic, *partition, reason));
-                }
-                Ok(Fetched { start: fetched.start.max(extent.start), ..fetched })
+            let available = cursor.0.iter().map(|(&partition, &offset)| {
+                self.read_partition(&meta, Position { partition, offset }, limits, offline)
             });
 
             // The cursor skips deleted records also if no record follows them yet.
@@ -333,6 +383,26 @@ struct Fetched {
     /// The requested offset, or a later one if there is no record before that.
     from: Offset,
     records: Vec<Record>,
+}
+
+impl Fetched {
+    /// Takes up to `records_max` records of `batches` from a position on, in a partition that begins at `start`.
+    fn of(
+        batches: &[RecordBatch],
+        Position { partition, offset }: Position,
+        start: Offset,
+        records_max: usize,
+    ) -> Self {
+        let mut records =
+            batches.iter().flat_map(RecordBatch::records).skip_while(|record| record.offset < offset).peekable();
+        let mut from = start.max(offset);
+        if records.peek().is_none() {
+            from = batches.last().map_or(from, RecordBatch::end_offset);
+        }
+
+        // A batch may have many more records than fit into the page.
+        Self { partition, start, from, records: records.take(records_max).collect() }
+    }
 }
 
 /// Returns the offsets from `cursor` to the `start` of a partition, if there are any.

@@ -170,6 +170,18 @@ impl FetchClient {
         })
     }
 
+    /// Checks and decodes the batches that the leader has sent for `offset` without a fetch. Returns `None` if they are
+    /// damaged, or have no record from there on.
+    pub(crate) async fn decode_from_leader(&mut self, bytes: Bytes, offset: Offset) -> Option<Vec<RecordBatch>> {
+        let leader = self.client.leader_hint(self.route.group)?;
+        let batches = split(leader, bytes, offset).inspect_err(|error| {
+            tracing::debug!(group = %self.route.group, %error, "leader's batches can't be used, fetching them");
+        });
+
+        let batches = skip_empty(batches.ok()?, offset).ok().filter(|batches| !batches.is_empty())?;
+        self.decode(batches, offset).await.ok()
+    }
+
     async fn decode(
         &mut self,
         mut batches: Vec<EncodedBatch>,

@@ -13,7 +13,7 @@ use tiebeam_wire::{ClusterVersion, codec};
 
 use crate::Offset;
 use crate::batch::{Header, Record};
-use crate::partition::Taken;
+use crate::partition::{Taken, Watermarks};
 
 /// The first byte of a [`LeaderRequest`] and of its answer. No command of the log begins with it.
 const LEADER_REQUEST: u8 = 0xf8;
@@ -27,6 +27,8 @@ pub(super) const ANSWER_BYTES_MAX: usize = 512 * 1024;
 pub(crate) enum LeaderRequest {
     /// Answered by [`TakeAnswer`].
     Take(TakeRequest),
+    /// Answered by [`PageAnswer`].
+    Page(PageRequest),
 }
 
 /// Leases jobs as the log's command with the same fields does.
@@ -65,6 +67,23 @@ pub(crate) struct JobRecord {
     key: Option<Bytes>,
     value: Option<Bytes>,
     headers: Vec<(String, Option<Bytes>)>,
+}
+
+/// Asks for the watermarks, and for the committed records from `offset` on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct PageRequest {
+    pub(crate) offset: Offset,
+    pub(crate) bytes_max: u32,
+    pub(crate) records_max: u64,
+}
+
+/// Reflects every record that was acknowledged before its request.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct PageAnswer {
+    pub(crate) watermarks: Watermarks,
+    /// Whole batches, concatenated, until a limit of the request is reached. Empty if they exceed
+    /// [`ANSWER_BYTES_MAX`] or can't be read.
+    pub(crate) batches: Bytes,
 }
 
 impl LeaderRequest {
@@ -122,5 +141,15 @@ mod tests {
         let jobs = vec![Taken { offset, deliveries: 1 }];
         let answer = TakeAnswer::Leased(Leased { jobs, lease_ms: 9, ready_jobs: 5, records: vec![record.into()] });
         assert_eq!(encode(&answer)[..], [0xf8, 1, 1, 3, 1, 9, 5, 1, 3, 1, 0, 1, 1, b'v', 1, 1, b'h', 1, 1, b'1']);
+    }
+
+    #[test]
+    fn bytes_of_a_page_are_golden() {
+        let at = |offset| Offset::ZERO.advance(offset);
+        let request = PageRequest { offset: at(3), bytes_max: 9, records_max: 5 };
+        assert_eq!(encode(&LeaderRequest::Page(request))[..], [0xf8, 1, 3, 9, 5]);
+
+        let watermarks = Watermarks { start: at(1), stable: at(6), end: at(8) };
+        assert_eq!(encode(&PageAnswer { watermarks, batches: "b".into() })[..], [0xf8, 1, 6, 8, 1, b'b']);
     }
 }

@@ -1,18 +1,21 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use tiebeam_log::Client;
-use tiebeam_topics::batch::Compression;
+use tiebeam_topics::batch::{BatchBuilder, Compression, Record};
 use tiebeam_topics::catalog::{NewTopic, Retention, TopicAdmin, TopicError, TopicMeta};
 use tiebeam_topics::fetch::{FetchRequest, FetchServer, FetchTransport};
 use tiebeam_topics::group::{AnnouncedMember, Coordinator, JoinError, Member};
+use tiebeam_topics::partition::append;
 use tiebeam_topics::{Cursor, Offset, ReadOptions, Topics};
-use tiebeam_wire::{NodeId, Role};
+use tiebeam_wire::{ClusterVersion, NodeId, Role};
 
 use crate::cluster::{StaticCatalog, TOPIC, TopicReplicas, record, small_batches, wait_until, with_timeout};
+use crate::edge::connect;
 
 /// Fails if a reader gets an empty page, and so believes that it has seen all acknowledged records.
 #[tokio::test]
@@ -24,6 +27,8 @@ async fn read_fails_if_only_a_replica_that_is_behind_answers() {
     let producer = cluster.producer("p", small_batches()).await;
     producer.send(record(0)).await.unwrap();
     with_timeout(producer.flush()).await.unwrap();
+    // The leader would otherwise send the record with its watermarks.
+    cluster.nodes[&leader].server.remove(cluster.topic.partitions[0].group);
 
     let client = Client::new(cluster.mesh.of(NodeId(99), Role::Edge));
     let replica = OneReplica(follower.server.clone());
@@ -81,6 +86,63 @@ async fn page_is_full_wherever_it_begins_and_ends_within_batches() {
             assert_eq!(offsets, (from..RECORDS).take(records_max).collect::<Vec<_>>());
         }
     }
+}
+
+/// Appends `count` batches to the first partition, each with one record of `bytes`.
+async fn publish(cluster: &TopicReplicas, count: usize, bytes: usize) {
+    let group = &cluster.nodes[&with_timeout(cluster.leader(0)).await].partitions[0];
+    let mut batch = BatchBuilder::default();
+    batch.push(&Record::new(vec![0; bytes])).unwrap();
+    let command = append(&batch.build(None).unwrap());
+    for _ in 0..count {
+        group.propose(command.clone()).await.unwrap();
+    }
+}
+
+async fn read_offsets(topics: &Topics, from: u64, records_max: usize) -> Vec<u64> {
+    let cursor = Cursor([(0, Offset::ZERO.advance(from))].into());
+    let options = ReadOptions { records_max, ..ReadOptions::default() };
+    let page = with_timeout(topics.read(TOPIC, &cursor, &options)).await.unwrap();
+    page.records.iter().map(|(_, record)| record.offset.get()).collect()
+}
+
+#[tokio::test]
+async fn page_takes_one_request_and_moves_only_its_records() {
+    let cluster = TopicReplicas::start(1, 2).await;
+    publish(&cluster, 30, 5_000).await;
+    let (topics, link) = connect(&cluster, ClusterVersion::NEWEST);
+    link.holds_fetches.store(true, Relaxed);
+
+    assert_eq!(read_offsets(&topics, 5, 10).await, (5..15).collect::<Vec<_>>());
+    assert_eq!(link.requests.load(Relaxed), 1);
+    assert_eq!(link.answer_bytes.load(Relaxed) / 5_000, 10);
+}
+
+#[tokio::test]
+async fn page_that_is_too_large_for_the_leaders_answer_is_fetched_whole() {
+    let cluster = TopicReplicas::start(1, 2).await;
+    publish(&cluster, 4, 200_000).await;
+    let (topics, link) = connect(&cluster, ClusterVersion::NEWEST);
+
+    assert_eq!(read_offsets(&topics, 0, 10).await, [0, 1, 2, 3]);
+    assert!(link.answer_bytes.load(Relaxed) < 100);
+}
+
+/// Fails if a leader answers from its own state without a majority.
+#[tokio::test]
+async fn page_has_the_records_of_a_new_leader_although_the_reader_knows_the_old_one() {
+    let mut cluster = TopicReplicas::start(3, 2).await;
+    publish(&cluster, 1, 10).await;
+    let (topics, _) = connect(&cluster, ClusterVersion::NEWEST);
+    assert_eq!(read_offsets(&topics, 0, 10).await, [0]);
+
+    let old = cluster.leader(0).await;
+    cluster.mesh.cut_off(old);
+    let _deposed = cluster.nodes.remove(&old);
+    publish(&cluster, 1, 10).await;
+
+    cluster.mesh.heal(old);
+    assert_eq!(read_offsets(&topics, 0, 10).await, [0, 1]);
 }
 
 /// Answers all fetches from one replica, without waiting for records.
