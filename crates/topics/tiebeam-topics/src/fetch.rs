@@ -14,7 +14,7 @@
 //! | a replica dies or is removed | the same offset from the next replica |
 //! | a batch is damaged on disk or in transit | its checksum fails; the reader asks elsewhere and never skips it |
 
-mod ahead;
+pub(crate) mod ahead;
 mod client;
 mod committed;
 pub(crate) mod leader_request;

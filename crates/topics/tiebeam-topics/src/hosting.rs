@@ -7,6 +7,7 @@ mod blob_policy;
 mod catch_up;
 mod copier;
 mod mover;
+mod throttle;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;

@@ -17,7 +17,7 @@ use bytes::Bytes;
 use tiebeam_wire::{GroupId, NodeId};
 use tiebeam_world::{Task, TaskGuard};
 
-use super::{FetchReply, FetchRequest, FetchTransport};
+use super::{FetchReply, FetchRequest, FetchTransport, View};
 use crate::Offset;
 use crate::batch::{batches_from, offsets_of_batches};
 
@@ -26,7 +26,7 @@ const FETCHES_MAX: usize = 3;
 
 /// Fetches consecutive answers of one replica before the reader asks for them. It stops at the end of the partition,
 /// since the reader itself then waits for new records.
-pub(super) struct ReadAhead {
+pub(crate) struct ReadAhead {
     source: Source,
     /// The end of the last answer that the reader has got.
     next: Offset,
@@ -39,13 +39,16 @@ pub(super) struct ReadAhead {
 }
 
 /// The replica that is read, and the limits of each fetch.
-pub(super) struct Source {
-    pub(super) transport: Arc<dyn FetchTransport>,
-    pub(super) from: NodeId,
-    pub(super) group: GroupId,
+pub(crate) struct Source {
+    pub(crate) transport: Arc<dyn FetchTransport>,
+    pub(crate) from: NodeId,
+    pub(crate) group: GroupId,
     /// The size limit of an answer. The replica exceeds it only to send one whole batch.
-    pub(super) bytes_max: u32,
-    pub(super) timeout: Duration,
+    pub(crate) bytes_max: u32,
+    pub(crate) timeout: Duration,
+    pub(crate) view: View,
+    /// The offset from which the reader needs no records.
+    pub(crate) until: Offset,
 }
 
 /// A request that runs in its own task, so that it proceeds while the reader is busy.
@@ -60,7 +63,7 @@ struct Fetch {
 impl ReadAhead {
     /// Starts fetching what follows `batches`, which are a full answer, in a partition that ends at `end`. Returns
     /// `None` if their headers can't be read.
-    pub(super) fn start(source: Source, batches: &Bytes, end: Offset) -> Option<Self> {
+    pub(crate) fn start(source: Source, batches: &Bytes, end: Offset) -> Option<Self> {
         let mut ahead = Self { source, next: Offset::ZERO, end, stride: 1, fetches: VecDeque::new() };
         ahead.advance(batches)?;
         Some(ahead)
@@ -68,7 +71,7 @@ impl ReadAhead {
 
     /// Returns the answer of `from` for `offset`, whose batches aren't checked yet. Returns none if it wasn't fetched
     /// ahead or has no batches; the reader's own fetch then finds the reason. Cancel safe.
-    pub(super) async fn take(&mut self, from: NodeId, offset: Offset) -> Option<FetchReply> {
+    pub(crate) async fn take(&mut self, from: NodeId, offset: Offset) -> Option<FetchReply> {
         // The reader has changed the replica, or has jumped to another offset.
         if from != self.source.from || offset != self.next {
             return None;
@@ -130,7 +133,7 @@ impl ReadAhead {
                 Some(last) => last.offset.advance(self.stride).max(self.next),
                 None => self.next,
             };
-            if offset >= self.end {
+            if offset >= self.end.min(self.source.until) {
                 break;
             }
             self.fetches.push_back(self.source.fetch(offset, self.source.bytes_max));
@@ -151,13 +154,13 @@ impl Source {
     /// Sends a request that doesn't wait for new records.
     fn fetch(&self, offset: Offset, bytes_max: u32) -> Fetch {
         let request = FetchRequest { group: self.group, offset, bytes_max, wait_ms: 0 };
-        let answer = self.transport.fetch(self.from, request.encode(), self.timeout);
+        let answer = self.transport.fetch(self.from, request.encode_for(self.view), self.timeout);
         let answer = tiebeam_world::spawn("topics.fetch_ahead", answer);
         Fetch { offset, _guard: answer.guard(), answer }
     }
 }
 
 /// Returns whether an answer is so large that there are probably more records.
-pub(super) fn is_full(bytes: &Bytes, bytes_max: u32) -> bool {
+pub(crate) fn is_full(bytes: &Bytes, bytes_max: u32) -> bool {
     bytes.len() >= bytes_max as usize / 2
 }

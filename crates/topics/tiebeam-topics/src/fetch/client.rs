@@ -374,8 +374,15 @@ impl FetchClient {
     fn read_ahead(&mut self, batches: &Bytes, end: Offset) {
         let Some(from) = self.from else { return };
         let transport = Arc::clone(&self.transport);
-        let source =
-            Source { transport, from, group: self.route.group, bytes_max: self.bytes_max, timeout: ANSWER_TIMEOUT };
+        let source = Source {
+            transport,
+            from,
+            group: self.route.group,
+            bytes_max: self.bytes_max,
+            timeout: ANSWER_TIMEOUT,
+            view: self.view,
+            until: Offset::MAX,
+        };
         self.ahead = ReadAhead::start(source, batches, end);
     }
 

@@ -1,5 +1,8 @@
 //! Copies batches from other replicas to this node's segments, at a limited rate.
 
+#[cfg(test)]
+mod tests;
+
 use std::ops::Range;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -7,13 +10,15 @@ use std::{fmt, io};
 
 use futures::future::BoxFuture;
 use tiebeam_log::Group;
-use tiebeam_wire::{GroupId, Instant, NodeId};
+use tiebeam_wire::{GroupId, NodeId};
 use tiebeam_world::{blocking_io, lock};
-use tokio::sync::Semaphore;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::catch_up::{CatchUp, Fetched};
+use super::throttle::{Reserving, Throttle};
 use crate::Offset;
 use crate::batch::StoredBatch;
+use crate::fetch::ahead::{ReadAhead, Source, is_full};
 use crate::fetch::{FetchReply, FetchRequest, FetchTransport, View, compacted_end};
 use crate::partition::{Isolation, Partition};
 use crate::segments::{Draft, Missing, Segments};
@@ -21,23 +26,19 @@ use crate::segments::{Draft, Missing, Segments};
 /// About how many bytes are requested at a time.
 const REQUEST_BYTES: u32 = 2 * 1024 * 1024;
 
-/// The most requests of a node that are under way.
-const REQUESTS_MAX: usize = 4;
+/// The most replicas of a node that fetch parts ahead, each up to four. The others fetch and store in turn.
+const READ_AHEADS_MAX: usize = 4;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// A replica needs all batches as they are stored.
+const VIEW: View = View::Log(Isolation::ReadUncommitted);
 
 /// Copies the segments that the replicas of one node lack. Cheap to clone; clones share the limit.
 #[derive(Clone)]
 pub struct Copier {
-    inner: Arc<Inner>,
-}
-
-struct Inner {
-    transport: Arc<dyn FetchTransport>,
-    bytes_per_second: u64,
-    requests: Semaphore,
-    /// When the bytes that were received so far are within the rate.
-    paid_at: Mutex<Instant>,
+    throttle: Arc<Throttle>,
+    read_aheads: Arc<Semaphore>,
 }
 
 /// The segment that a repair writes next.
@@ -79,9 +80,8 @@ impl Copier {
     /// Makes a copier that receives at most `bytes_per_second` on average, for all replicas together.
     #[must_use]
     pub fn new(transport: Arc<dyn FetchTransport>, bytes_per_second: u64) -> Self {
-        let requests = Semaphore::new(REQUESTS_MAX);
-        let paid_at = Mutex::new(tiebeam_world::now());
-        Self { inner: Arc::new(Inner { transport, bytes_per_second: bytes_per_second.max(1), requests, paid_at }) }
+        let throttle = Arc::new(Throttle::new(transport, bytes_per_second));
+        Self { throttle, read_aheads: Arc::new(Semaphore::new(READ_AHEADS_MAX)) }
     }
 
     /// Replaces the first segment that this node's replica of `group` lacks or that is damaged, by a copy. Each part
@@ -116,7 +116,7 @@ impl Copier {
 
         let mut compacted = Vec::new();
         for node in nodes {
-            if compacted_end(&*self.inner.transport, &[*node], group).await >= point {
+            if compacted_end(&*self.throttle.transport, &[*node], group).await >= point {
                 compacted.push(*node);
             } else {
                 tracing::debug!(%group, %node, %point, "replica is silent or not compacted enough, skipping");
@@ -129,7 +129,8 @@ impl Copier {
         Ok(compacted)
     }
 
-    /// Copies those of the `wanted` batches that the segments lack, and removes the segments before them.
+    /// Copies those of the `wanted` batches that the segments lack, and removes the segments before them. The next parts
+    /// are in flight while one is stored.
     pub(super) async fn catch_up(
         &self,
         group: GroupId,
@@ -147,6 +148,7 @@ impl Copier {
         blocking_io(check).await?;
 
         let mut fetched = Fetched { deleted_before: wanted.start, batches: Vec::new() };
+        let mut ahead = None;
         let end = wanted.end;
         loop {
             let progress = Arc::clone(progress);
@@ -155,7 +157,7 @@ impl Copier {
                 tracing::debug!(%group, %from, %end, "segments have caught up with the snapshot");
                 return Ok(());
             }
-            fetched = self.fetch(group, missing, from).await?;
+            fetched = self.fetch_in_sequence(group, missing, from, &mut ahead).await?;
         }
     }
 
@@ -220,51 +222,91 @@ impl Copier {
         blocking_io(read).await
     }
 
-    /// Returns the first of the `wanted` batches that `from` hasn't deleted, verified; none if it has deleted all.
-    /// Fails with [`io::ErrorKind::InvalidData`] if `from` can't read them.
+    /// Fetches the first of the `wanted` batches from `from`; see [`verify`].
     async fn fetch(&self, group: GroupId, wanted: Range<Offset>, from: NodeId) -> io::Result<Fetched> {
-        let Inner { transport, bytes_per_second, requests, paid_at } = &*self.inner;
-        let _request = requests.acquire().await.map_err(io::Error::other)?;
-        let due = *lock(paid_at);
-        tiebeam_world::sleep_until(due).await;
-        let began = tiebeam_world::now();
-
-        let bytes_max = u32::try_from(*bytes_per_second).map_or(REQUEST_BYTES, |bytes| bytes.min(REQUEST_BYTES));
-        let request = FetchRequest { group, offset: wanted.start, bytes_max, wait_ms: 0 };
-        let request = request.encode_for(View::Log(Isolation::ReadUncommitted));
-        let failed = |reason: &dyn fmt::Display| io::Error::other(format!("{from}: {reason}"));
-        let answer = transport.fetch(from, request, REQUEST_TIMEOUT).await.map_err(|error| failed(&error))?;
-
-        let cost = Duration::from_secs_f64(answer.len() as f64 / *bytes_per_second as f64);
-        let mut paid_at = lock(paid_at);
-        *paid_at = began.max(*paid_at) + cost;
-
-        let (mut bytes, deleted_before) = match FetchReply::decode(answer).map_err(|error| failed(&error))? {
-            FetchReply::Batches { bytes, .. } => (bytes, Offset::ZERO),
-            FetchReply::Trimmed { bytes, start, .. } => (bytes, start),
-            FetchReply::NotHere => return Err(failed(&"it holds no replica")),
-            FetchReply::Failed(reason) => return Err(io::Error::new(io::ErrorKind::InvalidData, failed(&reason))),
-        };
-        drop(paid_at);
-
-        let start = wanted.start.max(deleted_before);
-        let mut batches = Vec::<StoredBatch>::new();
-        if start >= wanted.end {
-            return Ok(Fetched { deleted_before, batches });
-        }
-
-        while let Some(batch) = StoredBatch::take_verified(&mut bytes).filter(|batch| batch.base < wanted.end) {
-            if batches.last().map_or(batch.base > start, |before| before.end() != batch.base) {
-                break;
-            }
-            batches.extend(within(batch, &wanted));
-        }
-
-        match batches.last() {
-            Some(last) if last.end() > wanted.start => Ok(Fetched { deleted_before, batches }),
-            _ => Err(failed(&format!("it has no intact batch at offset {start}"))),
-        }
+        let reply = self.request(group, wanted.start, from).await?;
+        verify(reply, &wanted, from)
     }
+
+    /// As [`Copier::fetch`], and keeps the fetches of the following parts in `ahead`.
+    async fn fetch_in_sequence(
+        &self,
+        group: GroupId,
+        wanted: Range<Offset>,
+        from: NodeId,
+        ahead: &mut Option<(ReadAhead, OwnedSemaphorePermit)>,
+    ) -> io::Result<Fetched> {
+        if let Some((parts, _)) = ahead {
+            if let Some(reply) = parts.take(from, wanted.start).await {
+                return verify(reply, &wanted, from);
+            }
+            tracing::debug!(%group, %from, ?wanted, "part was not fetched ahead, asking directly");
+            *ahead = None;
+        }
+
+        let reply = self.request(group, wanted.start, from).await?;
+        if let FetchReply::Batches { bytes, end, .. } = &reply
+            && is_full(bytes, self.part_bytes())
+            && let Ok(permit) = Arc::clone(&self.read_aheads).try_acquire_owned()
+        {
+            let source = Source {
+                transport: Arc::new(Reserving(Arc::clone(&self.throttle))),
+                from,
+                group,
+                bytes_max: self.part_bytes(),
+                timeout: REQUEST_TIMEOUT,
+                view: VIEW,
+                until: wanted.end,
+            };
+            *ahead = ReadAhead::start(source, bytes, *end).map(|parts| (parts, permit));
+        }
+        verify(reply, &wanted, from)
+    }
+
+    async fn request(&self, group: GroupId, offset: Offset, from: NodeId) -> io::Result<FetchReply> {
+        let request = FetchRequest { group, offset, bytes_max: self.part_bytes(), wait_ms: 0 };
+        let answer = self.throttle.fetch(from, request.encode_for(VIEW), REQUEST_TIMEOUT).await;
+        let answer = answer.map_err(|error| failure(from, &error))?;
+        FetchReply::decode(answer).map_err(|error| failure(from, &error))
+    }
+
+    /// Returns the limit of one request: at most the bytes of a second.
+    fn part_bytes(&self) -> u32 {
+        u32::try_from(self.throttle.bytes_per_second).map_or(REQUEST_BYTES, |bytes| bytes.min(REQUEST_BYTES))
+    }
+}
+
+/// Returns the first of the `wanted` batches that `from` hasn't deleted, verified; none if it has deleted all.
+/// Fails with [`io::ErrorKind::InvalidData`] if `from` can't read them.
+fn verify(reply: FetchReply, wanted: &Range<Offset>, from: NodeId) -> io::Result<Fetched> {
+    let (mut bytes, deleted_before) = match reply {
+        FetchReply::Batches { bytes, .. } => (bytes, Offset::ZERO),
+        FetchReply::Trimmed { bytes, start, .. } => (bytes, start),
+        FetchReply::NotHere => return Err(failure(from, &"it holds no replica")),
+        FetchReply::Failed(reason) => return Err(io::Error::new(io::ErrorKind::InvalidData, failure(from, &reason))),
+    };
+
+    let start = wanted.start.max(deleted_before);
+    let mut batches = Vec::<StoredBatch>::new();
+    if start >= wanted.end {
+        return Ok(Fetched { deleted_before, batches });
+    }
+
+    while let Some(batch) = StoredBatch::take_verified(&mut bytes).filter(|batch| batch.base < wanted.end) {
+        if batches.last().map_or(batch.base > start, |before| before.end() != batch.base) {
+            break;
+        }
+        batches.extend(within(batch, wanted));
+    }
+
+    match batches.last() {
+        Some(last) if last.end() > wanted.start => Ok(Fetched { deleted_before, batches }),
+        _ => Err(failure(from, &format!("it has no intact batch at offset {start}"))),
+    }
+}
+
+fn failure(from: NodeId, reason: &dyn fmt::Display) -> io::Error {
+    io::Error::other(format!("{from}: {reason}"))
 }
 
 /// Cuts a batch without records to the `wanted` offsets, because replicas join such batches in different ways.
@@ -275,6 +317,6 @@ fn within(batch: StoredBatch, wanted: &Range<Offset>) -> Option<StoredBatch> {
 
 impl fmt::Debug for Copier {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Copier").field("bytes_per_second", &self.inner.bytes_per_second).finish_non_exhaustive()
+        f.debug_struct("Copier").field("bytes_per_second", &self.throttle.bytes_per_second).finish_non_exhaustive()
     }
 }

@@ -67,7 +67,15 @@ async fn read_all(replica: Arc<Replica>) -> (u128, usize) {
     let start = now();
     let first = replica.read(Offset::ZERO, BYTES_MAX);
     let transport = Arc::clone(&replica);
-    let source = Source { transport, from: NODE, group: GroupId(7), bytes_max: BYTES_MAX, timeout: ROUND_TRIP };
+    let source = Source {
+        transport,
+        from: NODE,
+        group: GroupId(7),
+        bytes_max: BYTES_MAX,
+        timeout: ROUND_TRIP,
+        view: View::Records,
+        until: Offset::MAX,
+    };
     let mut ahead = ReadAhead::start(source, &first, replica.end()).unwrap();
     let mut read = first.to_vec();
     while ahead.next < replica.end() {
