@@ -26,6 +26,7 @@ mod queue_watch;
 pub(crate) mod record_cache;
 mod server;
 mod takes;
+mod transport;
 
 use std::time::Duration;
 
@@ -39,8 +40,9 @@ pub use self::probe::{compacted_end, replica_end, replicated_end};
 pub(crate) use self::protocol::View;
 pub use self::protocol::{FetchReply, FetchRequest, LogStatus};
 pub(crate) use self::queue_watch::{QUEUE_WATCH, QueueWatch, Readiness};
+pub use self::server::FetchServer;
 pub(crate) use self::server::LocalReplicas;
-pub use self::server::{FetchServer, FetchTransport};
+pub use self::transport::FetchTransport;
 use crate::Offset;
 use crate::batch::{BatchError, EncodedBatch, RecordBatch, StoredBatch, set_leader_epoch};
 use crate::partition::{BatchLocation, Isolation, Partition, Source};

@@ -52,6 +52,10 @@ mod versions;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use tiebeam_log::{Appended, Group, Term};
+
 pub use self::actor_rows::ActorBatch;
 pub(crate) use self::awaited::AwaitedTasks;
 use self::checks::{check_attributes, check_events, check_size};
@@ -141,6 +145,16 @@ impl Partition {
     #[must_use]
     pub fn new() -> Self {
         Self::default()
+    }
+
+    /// As [`Group::append`] in `term`, for an entry that an engine of this node has made.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn append_own(group: &Group<Self>, command: Bytes, term: Term) -> BoxFuture<'_, Option<Appended<'_>>> {
+        Box::pin(async move {
+            let _announcement = group.read(|partition| partition.own_entries.announce(command.clone()));
+            group.append(command, Some(term)).await
+        })
     }
 
     /// Makes this replica refuse new instances while it leads and `check` returns a reason. `check` must not block.

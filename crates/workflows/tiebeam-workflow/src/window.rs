@@ -18,6 +18,7 @@ const LARGE_BYTES: usize = 512 * 1024;
 
 /// The size of an entry.
 #[derive(Clone, Copy, Debug)]
+#[expect(clippy::exhaustive_structs, reason = "only the engines of this workspace make one")]
 pub struct ProposalSize {
     /// The number of callers that wait for it.
     pub callers: usize,

@@ -1,37 +1,22 @@
 //! Lets the engines beside the leader append entries without the checks for the commands of clients.
 //!
-//! [`Group::append`] asks the partition to admit its command. The partition would refuse the rows of durable actors,
-//! and on an overloaded node also the starts that it has admitted before they were batched.
+//! [`Group::append`](tiebeam_log::Group::append) asks the partition to admit its command. The partition would refuse
+//! the rows of durable actors, and on an overloaded node also the starts that it has admitted before they were
+//! batched.
 
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
-use futures::future::BoxFuture;
-use tiebeam_log::{Appended, Group, Term};
 use tiebeam_world::lock;
-
-use super::Partition;
 
 /// The entries that the engines of this node are appending, at most one of each engine.
 #[derive(Clone, Debug, Default)]
 pub(super) struct OwnEntries(Arc<Mutex<Vec<Bytes>>>);
 
 /// Keeps an entry among the [`OwnEntries`] until it is dropped.
-struct Announcement {
+pub(super) struct Announcement {
     entries: OwnEntries,
     command: Bytes,
-}
-
-impl Partition {
-    /// As [`Group::append`] in `term`, for an entry that an engine of this node has made.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn append_own(group: &Group<Self>, command: Bytes, term: Term) -> BoxFuture<'_, Option<Appended<'_>>> {
-        Box::pin(async move {
-            let _announcement = group.read(|partition| partition.own_entries.announce(command.clone()));
-            group.append(command, Some(term)).await
-        })
-    }
 }
 
 impl OwnEntries {
@@ -39,7 +24,7 @@ impl OwnEntries {
         lock(&self.0).contains(command)
     }
 
-    fn announce(&self, command: Bytes) -> Announcement {
+    pub(super) fn announce(&self, command: Bytes) -> Announcement {
         lock(&self.0).push(command.clone());
         Announcement { entries: self.clone(), command }
     }
@@ -56,8 +41,7 @@ mod tests {
     use tiebeam_log::StateMachine;
     use tiebeam_wire::ClusterVersion;
 
-    use super::*;
-    use crate::partition::ActorBatch;
+    use crate::partition::{ActorBatch, Partition};
 
     #[test]
     fn batch_of_actors_is_admitted_only_while_its_engine_appends_it() {

@@ -1,0 +1,22 @@
+//! Carries fetches to other nodes.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use tiebeam_cluster::{Cluster, Service};
+use tiebeam_wire::NodeId;
+
+/// Sends a fetch to another node.
+pub trait FetchTransport: Send + Sync + 'static {
+    /// Asks `to` and waits for its answer, at most for `timeout`; an error is a human-readable message.
+    fn fetch(&self, to: NodeId, body: Bytes, timeout: Duration) -> BoxFuture<'static, Result<Bytes, String>>;
+}
+
+impl FetchTransport for Cluster {
+    fn fetch(&self, to: NodeId, body: Bytes, timeout: Duration) -> BoxFuture<'static, Result<Bytes, String>> {
+        let cluster = self.clone();
+        async move { cluster.request(to, Service::TOPICS, body, timeout).await.map_err(|e| e.to_string()) }.boxed()
+    }
+}
