@@ -11,9 +11,12 @@ use tiebeam_world::blocking_io;
 use super::replica::Replica;
 use crate::term_starts::TermStarts;
 
-/// How long a replica waits for a snapshot before it requests one again. A request while one is being written has no
-/// effect.
+/// How long a replica waits for a snapshot.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// How often it repeats its request while no snapshot is being written. The core ignores a request for a moment after
+/// an attempt that has brought no newer snapshot.
+const REQUEST_INTERVAL: Duration = Duration::from_secs(1);
 
 /// How long a replica waits until its core knows of a snapshot. One that has restarted meanwhile learns only of the
 /// next.
@@ -84,9 +87,17 @@ impl Replica {
         self.until_core_knows(progress.newest().applied()).await;
 
         let mut attempts = progress.watch_attempts();
-        // An error means that the core has ended, which `run_cores` takes care of.
-        let is_triggered = raft.trigger().snapshot().await.is_ok();
-        let has_ended = async { is_triggered && attempts.changed().await.is_ok() };
+        let has_ended = async {
+            loop {
+                // An error means that the core has ended, which `run_cores` takes care of.
+                if !progress.is_building() && raft.trigger().snapshot().await.is_err() {
+                    return false;
+                }
+                if let Ok(changed) = tiebeam_world::timeout(REQUEST_INTERVAL, attempts.changed()).await {
+                    return changed.is_ok();
+                }
+            }
+        };
         matches!(tiebeam_world::timeout(SNAPSHOT_TIMEOUT, has_ended).await, Ok(true)) && !progress.newest().has_failed
     }
 
