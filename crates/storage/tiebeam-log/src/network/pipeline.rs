@@ -20,6 +20,7 @@ use tokio::sync::OwnedSemaphorePermit;
 
 use super::ReplicaClient;
 use super::follower::{RpcError, decode_answer};
+use super::window::charge_bytes;
 use crate::followers::Sending;
 use crate::message::{Kind, encode_request};
 use crate::raft_wire::AppendAnswer;
@@ -166,12 +167,15 @@ impl<S: Stream<Item = Append>> Pipeline<'_, S> {
         &mut self,
         kind: Kind,
         append: Append,
-        permit: Option<OwnedSemaphorePermit>,
+        mut permit: Option<OwnedSemaphorePermit>,
     ) -> BoxFuture<'static, Answered> {
         let body = encode_request(self.client.follower.group, kind, &append);
         let bytes = body.len();
         self.bytes += bytes;
         self.entries += append.entries.len();
+        if let Some(permit) = &mut permit {
+            charge_bytes(permit, bytes);
+        }
 
         let sending = (!append.entries.is_empty()).then(|| self.client.followers.sending());
         let sent = tiebeam_world::now();

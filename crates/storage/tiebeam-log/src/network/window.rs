@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use tiebeam_wire::{Instant, NodeId};
 use tiebeam_world::lock;
-use tokio::sync::Semaphore;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// The window has one append for each such part of the time that an append takes.
 const TIME_PER_APPEND: Duration = Duration::from_micros(500);
@@ -23,6 +23,12 @@ const BYTES_MAX: usize = 4 * 1024 * 1024;
 
 /// The most early appends of all groups to one node. They leave half of the node's requests to heartbeats and votes.
 const EARLY_APPENDS_MAX: usize = 32;
+
+/// A request up to this size shares a lane with heartbeats and votes, which wait behind it. Larger ones have streams.
+const SHORT_BYTES: usize = 32 * 1024;
+
+/// A short early append takes another permit for each such part, so that about 64 KiB of them precede a heartbeat.
+const BYTES_PER_PERMIT: usize = 2 * 1024;
 
 /// An append that takes longer shows that the link is the limit. Further ones would only delay the first.
 const SLOW: Duration = Duration::from_millis(500);
@@ -81,6 +87,17 @@ impl EarlyAppends {
     }
 }
 
+/// Adds to the `permit` of an early append those for its `bytes`, or all that are left.
+pub(super) fn charge_bytes(permit: &mut OwnedSemaphorePermit, bytes: usize) {
+    let permits = Arc::clone(permit.semaphore());
+    let due = if bytes <= SHORT_BYTES { bytes / BYTES_PER_PERMIT } else { 0 };
+
+    // Another group may have taken them meanwhile, which stops further appends as well.
+    if let Ok(more) = permits.clone().try_acquire_many_owned(due.min(permits.available_permits()) as u32) {
+        permit.merge(more);
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -112,6 +129,21 @@ mod tests {
 
         window.on_stored(Duration::from_millis(4), now + 2 * MEMORY);
         assert_eq!(size(&window, now + 2 * MEMORY), Some(8));
+    }
+
+    /// Sixteen short appends of 30 kB would delay heartbeats by a second at 500 kB/s.
+    #[test]
+    fn few_early_appends_are_in_flight_if_heartbeats_wait_behind_their_bytes() {
+        for (bytes, appends) in [(200, EARLY_APPENDS_MAX), (30_000, 3), (100_000, EARLY_APPENDS_MAX)] {
+            let permits = EarlyAppends::default().to(NodeId(2));
+            let mut in_flight = Vec::new();
+            while let Ok(mut permit) = Arc::clone(&permits).try_acquire_owned() {
+                charge_bytes(&mut permit, bytes);
+                in_flight.push(permit);
+            }
+
+            assert_eq!(in_flight.len(), appends, "{bytes} bytes");
+        }
     }
 
     #[test]

@@ -108,7 +108,7 @@ fn all_of(count: u64) -> Vec<Option<u64>> {
     (0..count).map(Some).collect()
 }
 
-/// Each append is a millisecond larger than the one before, so that they arrive in order.
+/// Each append takes a millisecond more than the one before, so that they arrive in order.
 fn growing(count: usize) -> Vec<usize> {
     (0..count).map(|index| index * 1_000).collect()
 }
