@@ -18,7 +18,13 @@ impl Replica {
         }
 
         // Boxed, so that the future of each other request stays small.
-        let held = Box::pin(self.sequencer.hold(command.len(), || self.must_hold(sequence)));
+        let held = Box::pin(async {
+            tokio::select! {
+                biased;
+                held = self.sequencer.hold(command.len(), || self.must_hold(sequence)) => held,
+                () = self.until_released_by_log(sequence) => Ok(()),
+            }
+        });
         if let Err(reason) = held.await {
             tracing::debug!(group = %self.id, ?sequence, %reason, "command is proposed out of order");
         }
@@ -44,6 +50,21 @@ impl Replica {
         match outcome {
             Some(outcome) => outcome,
             None => reply.await,
+        }
+    }
+
+    /// Waits for what the sequencer doesn't see: a predecessor that an earlier leader has appended, or a new leader.
+    async fn until_released_by_log(&self, sequence: CommandSequence) {
+        let mut applied = self.shared.applied();
+        let mut leadership = self.watch_leadership();
+
+        // Both senders live as long as `self`.
+        while self.must_hold(sequence) {
+            tokio::select! {
+                biased;
+                _ = applied.changed() => {}
+                _ = leadership.changed() => {}
+            }
         }
     }
 
