@@ -62,6 +62,8 @@ pub(crate) enum SnapshotData {
 #[derive(Debug)]
 pub(crate) struct IncomingSnapshot {
     pub(crate) vote: Vote,
+    /// Tells the snapshots of one leader apart.
+    pub(crate) last_log_id: Option<LogId>,
     pub(crate) draft: SnapshotDraft,
 }
 

@@ -330,15 +330,17 @@ impl Replica {
             }
         }
 
-        let partial = incoming.take();
-        let (vote, received) = partial.as_ref().map_or((chunk.vote, 0), |partial| (partial.vote, partial.draft.len()));
-        if vote != chunk.vote || received != chunk.offset {
+        // A late chunk of another snapshot leaves the draft alone.
+        let partial = incoming.take_if(|partial| is_part_of(&chunk, partial));
+        let received = partial.as_ref().map_or(0, |partial| partial.draft.len());
+        if received != chunk.offset {
             return Err(Refusal::ChunkOutOfOrder { offset: chunk.offset, expected: received });
         }
 
         let snapshots = self.parts.snapshots.clone();
         let group = self.id;
         let meta = to_disk(&chunk.meta);
+        let vote = chunk.vote;
         let data = chunk.data;
         let write = move || {
             let begun = partial.map_or_else(|| snapshots.begin(group, &meta), |partial| Ok(partial.draft));
@@ -349,7 +351,7 @@ impl Replica {
         let draft = blocking_io(write).await.map_err(Refusal::SnapshotNotStored)?;
 
         if draft.len() < chunk.bytes_total {
-            *incoming = Some(IncomingSnapshot { vote, draft });
+            *incoming = Some(IncomingSnapshot { vote, last_log_id: chunk.meta.last_log_id, draft });
             return Ok(Ok(SnapshotResponse::new(chunk.vote)));
         }
 
@@ -365,7 +367,7 @@ impl Replica {
         loop {
             let incoming = self.incoming.lock().await;
             let is_early =
-                |partial: &IncomingSnapshot| partial.vote == chunk.vote && partial.draft.len() < chunk.offset;
+                |partial: &IncomingSnapshot| is_part_of(chunk, partial) && partial.draft.len() < chunk.offset;
             if !incoming.as_ref().is_some_and(is_early) {
                 return incoming;
             }
@@ -433,6 +435,10 @@ impl Replica {
         tracing::warn!(group = %self.id, %leader, error, "data of a snapshot can't be copied, trying again");
         Refusal::SnapshotDataNotCopied(cause)
     }
+}
+
+fn is_part_of(chunk: &SnapshotChunk, partial: &IncomingSnapshot) -> bool {
+    chunk.vote == partial.vote && chunk.meta.last_log_id == partial.last_log_id
 }
 
 /// Drops `draft` on another thread, because that removes its file, and the disk may hang.
