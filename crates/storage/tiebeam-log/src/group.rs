@@ -139,6 +139,13 @@ impl<S: StateMachine> Group<S> {
         self.replica.append_command(command, in_term).await
     }
 
+    /// As [`Group::append`], but waits for a replica that has stalled, as [`Group::propose`] does. For a caller that
+    /// can't turn to another replica, and would only append a copy.
+    #[doc(hidden)]
+    pub async fn append_patiently(&self, command: Bytes, term: Term) -> Option<Appended<'_>> {
+        self.replica.append_patiently(command, term).await
+    }
+
     /// Passes proposals of other nodes and clients to `batch`, which can commit many of them in one entry. A command
     /// that it returns as an error is proposed alone. Ends when the guard is dropped.
     ///

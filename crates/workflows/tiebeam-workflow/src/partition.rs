@@ -153,7 +153,7 @@ impl Partition {
     pub fn append_own(group: &Group<Self>, command: Bytes, term: Term) -> BoxFuture<'_, Option<Appended<'_>>> {
         Box::pin(async move {
             let _announcement = group.read(|partition| partition.own_entries.announce(command.clone()));
-            group.append(command, Some(term)).await
+            group.append_patiently(command, term).await
         })
     }
 

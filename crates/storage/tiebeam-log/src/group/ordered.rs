@@ -14,6 +14,7 @@ use super::error::ProposeError;
 use super::replica::Replica;
 use super::status::Term;
 use crate::message::COMMAND_BYTES_MAX;
+use crate::progress::REQUEST_TIME_MAX;
 use crate::type_config::{Command, RaftTypes, Vote};
 
 /// How long the core may take to accept an entry, and a former leader to learn its outcome. Neither happens while the
@@ -50,7 +51,12 @@ pub(super) enum UnknownOutcome {
 impl Replica {
     /// See [`Group::append`](crate::Group::append).
     pub(crate) fn append_command(&self, command: Bytes, in_term: Option<Term>) -> BoxFuture<'_, Option<Appended<'_>>> {
-        self.try_append(command, in_term).map(|appended| appended.ok().flatten()).boxed()
+        self.try_append(command, in_term, STALL_MAX).map(|appended| appended.ok().flatten()).boxed()
+    }
+
+    /// See [`Group::append_patiently`](crate::Group::append_patiently).
+    pub(crate) fn append_patiently(&self, command: Bytes, term: Term) -> BoxFuture<'_, Option<Appended<'_>>> {
+        self.try_append(command, Some(term), REQUEST_TIME_MAX).map(|appended| appended.ok().flatten()).boxed()
     }
 
     /// Appends `commands` in their order and in one term, up to the first that is refused. Returns the replies to those
@@ -59,7 +65,8 @@ impl Replica {
         let mut term = None;
         let mut replies = Vec::new();
         for command in commands {
-            let appended = self.try_append(command, term).await.map_err(|Stalled| UnknownOutcome::Stalled)?;
+            let appended =
+                self.try_append(command, term, STALL_MAX).await.map_err(|Stalled| UnknownOutcome::Stalled)?;
             let Some(appended) = appended else { break };
             term = Some(appended.term);
             replies.push(appended.reply);
@@ -72,6 +79,7 @@ impl Replica {
         &self,
         command: Bytes,
         in_term: Option<Term>,
+        stall_max: Duration,
     ) -> BoxFuture<'_, Result<Option<Appended<'_>>, Stalled>> {
         async move {
             let leadership = self.leadership();
@@ -96,7 +104,7 @@ impl Replica {
                 // The core handles its requests in order, so after this one it has appended the entry or refused it.
                 raft.with_raft_state(|_| ()).await.ok().map(|()| (raft, term))
             };
-            let Ok(Some((raft, term))) = tiebeam_world::timeout(STALL_MAX, submit).await else {
+            let Ok(Some((raft, term))) = tiebeam_world::timeout(stall_max, submit).await else {
                 tracing::debug!(group = %self.id, "core hasn't accepted a command: it has stalled or stopped");
                 return Err(Stalled);
             };

@@ -27,6 +27,7 @@ const WAITERS_MAX: usize = 64;
 #[derive(Clone)]
 pub(super) struct StartServer<R> {
     replica: R,
+    term: u64,
     /// `None` if the registry has no client.
     workflows: Option<Workflows>,
     waiters: Arc<Semaphore>,
@@ -42,8 +43,8 @@ enum StartFailure {
 }
 
 impl<R: Replica> StartServer<R> {
-    pub(super) fn new(replica: R, workflows: Option<Workflows>) -> Self {
-        Self { replica, workflows, waiters: Arc::new(Semaphore::new(WAITERS_MAX)) }
+    pub(super) fn new(replica: R, term: u64, workflows: Option<Workflows>) -> Self {
+        Self { replica, term, workflows, waiters: Arc::new(Semaphore::new(WAITERS_MAX)) }
     }
 
     /// Answers a [`StartRequest`], or gives back a command that isn't one.
@@ -75,7 +76,12 @@ impl<R: Replica> StartServer<R> {
 
         let wait = Duration::from_millis(request.wait_ms).min(WAIT_MAX);
         let left = wait.saturating_sub(tiebeam_world::now().since(arrived_at));
-        let finished = tiebeam_world::timeout(left, self.wait_until_finished(request.id)).await.ok().flatten();
+        let finished = tokio::select! {
+            biased;
+            // Another leader may have made the start, and this replica may still have an earlier instance with that id.
+            () = self.replica.wait_until_deposed(self.term) => None,
+            finished = tiebeam_world::timeout(left, self.wait_until_finished(request.id)) => finished.ok().flatten(),
+        };
         Ok(StartResponse::Started(Box::new(StartOutcome { finished, ..StartOutcome::of(started, version) })))
     }
 

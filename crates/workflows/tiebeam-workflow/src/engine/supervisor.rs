@@ -131,7 +131,7 @@ impl<R: Replica> Actor for InstanceSupervisor<R> {
         ctx.trap_exit();
 
         let (proposer, work) = Proposer::new(shared.replica.clone(), term);
-        let starts = StartServer::new(shared.replica.clone(), shared.registry.workflows().cloned());
+        let starts = StartServer::new(shared.replica.clone(), term, shared.registry.workflows().cloned());
         let batcher = proposer.clone();
         let serve = move |command| starts.serve(command).or_else(|command| batcher.propose_encoded(command));
         let batching = shared.replica.batch_proposals(Box::new(serve));
