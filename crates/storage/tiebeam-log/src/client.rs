@@ -214,8 +214,8 @@ impl Client {
         self.request_leader(route, Kind::Propose, &command, timeout).await
     }
 
-    /// As [`Client::propose`], but `timeout` doesn't end an attempt at a leader that works on it. For callers that would
-    /// propose the command again.
+    /// As [`Client::propose_reporting_retries`], but `timeout` doesn't end an attempt at a leader that works on it. For
+    /// callers that would send the command, or ask for its answer, again.
     ///
     /// # Errors
     /// As [`Client::propose`].
@@ -223,13 +223,10 @@ impl Client {
     pub fn propose_patiently<'a>(
         &'a self,
         route: &'a Route,
-        command: Bytes,
+        command: &'a [u8],
         timeout: Duration,
-    ) -> BoxFuture<'a, Result<Bytes, ClientError>> {
-        Box::pin(async move {
-            let answer = self.retry_until_answered(route, Kind::Propose, &command, timeout, Deadline::Soft).await?;
-            Ok(answer.reply)
-        })
+    ) -> BoxFuture<'a, Result<Answer, ClientError>> {
+        self.retry_until_answered(route, Kind::Propose, command, timeout, Deadline::Soft).boxed()
     }
 
     /// Commits a command that must not be applied twice, and returns the state machine's answer.
@@ -392,6 +389,13 @@ impl Client {
                 }
             }
         })
+    }
+
+    /// Returns whether this node is in its cluster, so that its proposals aren't refused at once.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn may_propose(&self) -> bool {
+        self.exclusions.check_writes().is_ok()
     }
 
     /// Checks that this node may propose to `group`, for callers that would otherwise try again until their deadline.

@@ -54,8 +54,8 @@ async fn command_that_is_slow_to_arrive_and_to_replicate_is_sent_once() {
     let retries = client.retries();
 
     cluster.mesh.delay_requests(|bytes| Duration::from_secs(if bytes > 10_000 { 6 } else { 0 }));
-    let large = Bytes::from([&command(1)[..], &[0; 10_000]].concat());
-    client.propose_patiently(&route, large, Duration::from_secs(4)).await.unwrap();
+    let large = [&command(1)[..], &[0; 10_000]].concat();
+    client.propose_patiently(&route, &large, Duration::from_secs(4)).await.unwrap();
 
     assert_eq!(client.retries(), retries);
     assert_eq!(leader.applied(), applied + 1);

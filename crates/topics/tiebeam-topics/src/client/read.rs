@@ -21,7 +21,7 @@ use crate::{Offset, Position};
 /// How long a replica may take to apply a record that its leader has acknowledged.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// How long the leader may take to answer with the records. A query and a fetch follow, which get more time.
+/// How long a page looks for a leader that answers with the records. A query and a fetch follow, which get more time.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The least number of bytes to fetch from a partition at a time.
@@ -201,6 +201,11 @@ impl Topics {
 
     /// Asks the leader for the watermarks together with the records. Returns `None` if that fails for any reason.
     async fn ask_for_page(&self, partition: &PartitionMeta, request: PageRequest) -> Option<PageAnswer> {
+        // The request travels as a proposal. A node that has lost its files may still read.
+        if !self.inner.client.may_propose() {
+            return None;
+        }
+
         let route = partition.route();
         let request = LeaderRequest::Page(request);
         let sent = self.unless_offline(partition, request.send(&self.inner.client, &route, LEADER_TIMEOUT)).await?;

@@ -89,6 +89,8 @@ pub(crate) struct PageAnswer {
 impl LeaderRequest {
     /// Sends the request to the leader of `route`. Returns `None` unless the cluster is known to have version 5: a
     /// replica of an earlier release would refuse it without waking its group.
+    ///
+    /// The answer may be large, so `timeout` doesn't end the wait for a replica that confirms that it leads.
     pub(crate) async fn send(
         &self,
         client: &Client,
@@ -98,7 +100,7 @@ impl LeaderRequest {
         if !client.cluster_version(timeout).await.is_ok_and(|version| version >= ClusterVersion::V5) {
             return Ok(None);
         }
-        client.propose_reporting_retries(route, encode(self), timeout).await.map(Some)
+        client.propose_patiently(route, &encode(self), timeout).await.map(Some)
     }
 }
 

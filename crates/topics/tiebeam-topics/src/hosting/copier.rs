@@ -244,8 +244,13 @@ impl Copier {
             *ahead = None;
         }
 
+        let began = tiebeam_world::now();
         let reply = self.request(group, wanted.start, from).await?;
-        if let FetchReply::Batches { bytes, end, .. } = &reply
+        // Parts share the link, so on a slow one they would all time out.
+        let is_quick = tiebeam_world::now().since(began) < REQUEST_TIMEOUT / 5;
+
+        if is_quick
+            && let FetchReply::Batches { bytes, end, .. } = &reply
             && is_full(bytes, self.part_bytes())
             && let Ok(permit) = Arc::clone(&self.read_aheads).try_acquire_owned()
         {

@@ -508,9 +508,9 @@ impl Worker {
 
     /// Looks for the leader and waits for its reply to `command`, beyond the time of an attempt only while it works.
     async fn attempt(&self, command: Bytes) -> Result<Bytes, NoAnswer> {
-        match self.context.client.propose_patiently(&self.route, command, self.context.config.attempt_timeout).await {
-            Ok(reply) if reply.is_empty() => Err(NoAnswer::LeaderBehind),
-            Ok(reply) => Ok(reply),
+        match self.context.client.propose_patiently(&self.route, &command, self.context.config.attempt_timeout).await {
+            Ok(answer) if answer.reply.is_empty() => Err(NoAnswer::LeaderBehind),
+            Ok(answer) => Ok(answer.reply),
             Err(error) => Err(NoAnswer::Client(error)),
         }
     }

@@ -25,6 +25,8 @@ struct Entry {
     /// The jobs for which no take was sent yet; at least 1.
     jobs: u64,
     until: Instant,
+    /// The takes that were sent since its last answer.
+    unanswered: u32,
 }
 
 impl Backlog {
@@ -37,7 +39,7 @@ impl Backlog {
             return;
         }
 
-        let entry = Entry { source: source.clone(), jobs, until: now() + REMEMBERED_FOR };
+        let entry = Entry { source: source.clone(), jobs, until: now() + REMEMBERED_FOR, unanswered: 0 };
         match partitions.iter().position(is_same) {
             Some(position) => partitions[position] = entry,
             None => partitions.push_back(entry),
@@ -72,20 +74,22 @@ impl Backlog {
     }
 
     /// Subtracts up to `count` jobs from the first partitions, and returns those. Their next turn comes last.
+    ///
+    /// A partition with unanswered takes lets the others go first, or all workers would wait for a dead leader.
     fn assign(&self, count: usize) -> Vec<Source> {
         let mut partitions = lock(&self.partitions);
+        partitions.retain(|entry| now() < entry.until);
+
         let mut found = Vec::new();
         let mut wanted = count as u64;
-
         while wanted > 0
-            && let Some(mut entry) = partitions.pop_front()
+            && let Some(next) = (0..partitions.len()).min_by_key(|index| partitions[*index].unanswered)
+            && let Some(mut entry) = partitions.remove(next)
         {
-            if entry.until <= now() {
-                continue;
-            }
             let share = entry.jobs.min(wanted);
             wanted -= share;
             entry.jobs -= share;
+            entry.unanswered += 1;
             found.push(entry.source.clone());
             if entry.jobs > 0 {
                 partitions.push_back(entry);
@@ -120,6 +124,18 @@ mod tests {
 
         let turns = [1, 1, 3, 1].map(|count| assign(&backlog, count));
         assert_eq!(turns, [vec![0], vec![1], vec![0, 1], vec![]]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn partition_that_does_not_answer_gets_no_more_takes_than_the_others_have_open() {
+        let backlog = Backlog::default();
+        backlog.set(&source(0), 100);
+
+        let turns = [(); 4].map(|()| {
+            backlog.set(&source(1), 100);
+            assign(&backlog, 1)
+        });
+        assert_eq!(turns, [[0], [1], [1], [1]]);
     }
 
     #[tokio::test(start_paused = true)]
