@@ -23,7 +23,7 @@ pub(super) const GROWTH_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// A window holds at most one in so many bytes of the budget that the others leave, so that later ones can grow too.
 const BUDGET_SHARES: usize = 8;
 
-/// How often credit is granted while one window is read. What was read but not granted is missing in flight.
+/// How often the reader grants credit per window. Until a grant, the sender can't replace the bytes that were read.
 const GRANTS_PER_WINDOW: u32 = 8;
 
 /// A window shrinks if reading all of it would take longer. It would only hold memory, or fill the queue of a link.
