@@ -39,6 +39,7 @@ mod join;
 mod kafka_cluster;
 mod kafka_transactions;
 mod kv;
+mod limits;
 mod listener;
 mod logs;
 mod lost_files;
