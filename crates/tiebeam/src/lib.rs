@@ -85,7 +85,7 @@
 //! | `schedule` | workflows that start by cron expressions and at intervals |
 //!
 //! An error of a request says with `is_retryable` whether a retry can help, and with `may_have_been_done` whether it
-//! could repeat an effect; `docs/guides/errors.md` explains both.
+//! could repeat an effect; `docs/guides/retries.md` explains both.
 
 // Examples and guides must not teach former names.
 #![doc(test(attr(deny(deprecated), allow(unused))))]
@@ -571,8 +571,8 @@ mod pages {
     #[doc = include_str!(concat!(env!("CARGO_WORKSPACE_DIR"), "docs/guides/programs.md"))]
     mod programs {}
 
-    #[doc = include_str!(concat!(env!("CARGO_WORKSPACE_DIR"), "docs/guides/errors.md"))]
-    mod errors {}
+    #[doc = include_str!(concat!(env!("CARGO_WORKSPACE_DIR"), "docs/guides/retries.md"))]
+    mod retries {}
 
     #[doc = include_str!(concat!(env!("CARGO_WORKSPACE_DIR"), "docs/guides/admin-clients.md"))]
     mod admin_clients {}
