@@ -6,16 +6,21 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
 
 use anyhow::{Context, ensure};
+use xtask::reference::{self, Sources};
 use xtask::surface::{self, Surface};
 use xtask::{Finding, Tree, lint, release, tidy};
 
 const USAGE: &str = "usage: cargo xtask tidy | lint | policy | surface [--write] | release COMMIT
+       cargo xtask reference [--check] --program PATH [PAGE..]
 
   tidy     layers, import cycles, names, leftovers, lengths, plain code, links, examples, indexes: all in crates/dev/xtask/src/tidy
   lint     ruff, mypy, shellcheck, and clippy outside the workspace, on all files but those in crates/dev/xtask/unlinted.txt
   policy   licences, bans, sources and duplicates of the dependencies, as deny.toml states them
   surface  after `make verify`: the crate tiebeam documents what its public-items.txt lists; --write updates that list
-  release  writes the lists and the generated programs of testbed/releases/COMMIT from the sources as they are now";
+  release  writes the lists and the generated programs of testbed/releases/COMMIT from the sources as they are now
+
+  reference  writes the generated pages of docs/reference, from the sources and the program `tiebeam` at PATH;
+             with --check it writes nothing, and fails if a page is stale";
 
 /// Where `scripts/setup-lints.sh` installs the linters.
 const LINTERS: &str = "target/tools/lints";
@@ -31,6 +36,8 @@ fn main() -> ExitCode {
         ["surface"] => check_surface(&root),
         ["surface", "--write"] => write_surface(&root).and_then(|()| check_surface(&root)),
         ["release", commit] => write_release(&root, commit).map(|()| true),
+        ["reference", "--program", program, ref names @ ..] => write_reference(&root, program, names).map(|()| true),
+        ["reference", "--check", "--program", program, ref names @ ..] => check_reference(&root, program, names),
         ["help" | "--help" | "-h"] => {
             println!("{USAGE}");
             return ExitCode::SUCCESS;
@@ -153,6 +160,45 @@ fn write_release(root: &Path, commit: &str) -> anyhow::Result<()> {
         fs::write(folder.join(name), text).with_context(|| format!("cannot write {name} in {}", folder.display()))?;
     }
     Ok(())
+}
+
+fn write_reference(root: &Path, program: &str, names: &[&str]) -> anyhow::Result<()> {
+    let tree = Tree::read(root)?;
+    let program = find_program(program)?;
+    let sources = Sources { tree: &tree, program: &program };
+
+    for page in reference::pages(names)? {
+        let path = page.path();
+        let text = page.generate(&sources)?;
+        // Some pages are compiled into tests, which cargo would build again after any write.
+        if tree.text(&path) != Some(&text) {
+            fs::write(root.join(&path), text).with_context(|| format!("cannot write {path}"))?;
+            println!("reference: wrote {path}");
+        }
+    }
+    Ok(())
+}
+
+fn check_reference(root: &Path, program: &str, names: &[&str]) -> anyhow::Result<bool> {
+    let tree = Tree::read(root)?;
+    let program = find_program(program)?;
+    let sources = Sources { tree: &tree, program: &program };
+
+    let mut findings = Vec::new();
+    for page in reference::pages(names)? {
+        findings.extend(page.check(&sources)?);
+    }
+
+    let passed = report("reference", &findings);
+    if !passed {
+        eprintln!("hint: run `make reference`; to change a page, change the code that its first line names");
+    }
+    Ok(passed)
+}
+
+/// Returns an absolute path, because the program runs in other folders.
+fn find_program(path: &str) -> anyhow::Result<PathBuf> {
+    std::path::absolute(path).with_context(|| format!("cannot find the program {path}"))
 }
 
 fn target_dir(root: &Path) -> PathBuf {
