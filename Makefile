@@ -7,6 +7,7 @@
 #   TIME=60            seconds for each target of `fuzz`; FUZZ="net_hello .." takes these alone
 #   TEST_BUILD=whole   `test` uses the build of `test-slow`, so that both need one build
 #   DEMO_EXIT=1        the demo exits when it is done; status 0 only if every total is exact
+#   BINDIR=DIR         where `install-demo` puts the program, cargo's ~/.cargo/bin if unset
 #   BINARY=FILE        the program for `dist` and the tests with other systems, or a static one for `image` and `testbed-up`
 #   GB=10              gigabytes that `retention` writes and `restart` keeps
 #   NODES=5            how many nodes `testbed-up` starts, 3 to 15
@@ -21,6 +22,7 @@ TIME ?= 60
 FUZZ ?=
 NODES ?= 5
 GB ?= 10
+BINDIR ?= $(or $(CARGO_HOME),$(HOME)/.cargo)/bin
 # Everything that users of the crate `tiebeam` can enable, so that all its examples are compiled.
 FEATURES := tiebeam/node,tiebeam/docker,tiebeam/protobuf,tiebeam/graph,tiebeam/onnx,tiebeam/rabbitmq,tiebeam/schemas,tiebeam/wasm
 # The tests enable this feature too. With it, rustdoc reuses the dependencies that clippy has checked.
@@ -35,6 +37,9 @@ build-testbed = cargo build --release --locked -p tiebeam-cli -p $(1) --bin $(1)
 
 demo: ## build what the demo needs, start five nodes, stream the flights, kill nodes on the way, print a table that is exact
 	@scripts/demo.sh
+
+install-demo: ## put the program of `make demo` on the PATH as `tiebeam`, which is enough for the tour
+	@scripts/demo.sh --install "$(BINDIR)"
 
 test: ## run the quick tests, which need no large library and no foreign client; some of them with ARGS=NAME
 	@FEATURES=$(FEATURES) scripts/test.sh quick $(ARGS)

@@ -1,5 +1,8 @@
 #!/usr/bin/env bash
 # Runs `tiebeam demo` with an optimised command of these sources if there is one, and otherwise builds tiebeam-lite for it.
+#
+#   scripts/demo.sh                  run the demo
+#   scripts/demo.sh --install DIR    copy that program to DIR/tiebeam instead
 set -euo pipefail
 cd "$(dirname "$0")/.."
 readonly target=${CARGO_TARGET_DIR:-target}
@@ -29,7 +32,15 @@ if is_newer_than_its_sources "$target/release/tiebeam" && has_demo "$target/rele
 else
     binary=$target/demo/tiebeam-lite
     say "building $binary: the command without its integrations, and optimised only on its hot paths"
-    say "the first build takes about 8 minutes on two cores, and the run about a minute"
+    say "the first build takes 5 to 10 minutes on two cores"
     cargo build --locked --profile demo -p tiebeam-lite
 fi
-exec "$binary" demo
+
+if [ "${1:-}" != --install ]; then
+    exec "$binary" demo
+fi
+
+readonly directory=${2:?usage: scripts/demo.sh --install DIR}
+install -D "$binary" "$directory/tiebeam"
+say "installed $directory/tiebeam"
+[ "$(command -v tiebeam)" -ef "$directory/tiebeam" ] || say "your shell doesn't find it yet; hint: export PATH=\"$directory:\$PATH\""
