@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs every command of docs/operations/procedures.md on the testbed, in the page's order and as they are written there.
+# Runs every command of the `sh` blocks of docs/operations/nodes.md on the testbed, in the page's order and as written there.
 #
 #   make testbed-up && testbed/suites/manual/procedures/run.sh
 #
@@ -11,25 +11,27 @@ fail() { echo "error: $*" >&2; exit 1; }
 
 cd "$(dirname "$0")/../../../.."
 command -v jq >/dev/null || fail "the procedures need jq; hint: apt-get install jq"
-page=docs/operations/procedures.md
+page=docs/operations/nodes.md
 scenario=testbed/suites/manual/procedures/scenario.sh
 # The page upgrades to an image of this name; without another one it is the same program again.
 docker image inspect tiebeam:next >/dev/null 2>&1 || docker tag "${TIEBEAM_IMAGE:-tiebeam:latest}" tiebeam:next
 
-# After a heading was changed, its part of the scenario would silently be left out.
-while read -r heading; do
-    grep -qxF "## $heading" "$page" || fail "$scenario names the section \"$heading\", which $page lacks"
-done < <(sed -n 's/^    "\(.*\)")$/\1/p' "$scenario")
-
 # All commands run in one shell, each section's between its parts of the scenario. The first that fails ends it.
+# Sections that only explain have no `sh` block, and are left out.
 commands=$(awk '
-    function end_section() { if (heading) printf "after \"%s\"\n", heading }
-    /^## / && !inside     { end_section(); heading = substr($0, 4); printf "before \"%s\"\n", heading }
+    function end_section() { if (begun) printf "after \"%s\"\n", heading; begun = 0 }
+    /^## / && !inside     { end_section(); heading = substr($0, 4) }
+    /^```sh$/ && !begun   { begun = 1; printf "before \"%s\"\n", heading }
     /^```$/               { inside = 0 }
     inside                { print }
     /^```sh$/             { inside = 1 }
     END                   { end_section() }
 ' "$page")
+
+# After a heading was changed, its part of the scenario would silently be left out.
+while read -r heading; do
+    grep -qxF "before \"$heading\"" <<<"$commands" || fail "$scenario names the section \"$heading\", which has no commands in $page"
+done < <(sed -n 's/^    "\(.*\)")$/\1/p' "$scenario")
 
 export TESTBED=$PWD/scripts/testbed.sh
 export PATH=$PWD/testbed/suites/manual/procedures/bin:$PATH

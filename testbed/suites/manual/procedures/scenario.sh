@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# What happens to the cluster between the sections of docs/operations/procedures.md. run.sh runs this in the page's shell.
+# What happens to the cluster between the sections of docs/operations/nodes.md. run.sh runs this in the page's shell.
 
 # The page leaves a loop only after a failure, which `set -e` doesn't notice there.
 break() { exit 1; }
@@ -38,7 +38,7 @@ before() {
     "Change the replicas of a topic")
         tiebeam topic create clicks --replicas 1
         ;;
-    "Replace a core node that is lost for good")
+    "Replace a lost core")
         lose core-3
         ;;
     "Recover from the loss of a majority")
