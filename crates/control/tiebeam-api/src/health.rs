@@ -162,7 +162,7 @@ pub struct ExpectedGroup {
     pub partition: Option<(String, u32)>,
     /// The ids of the nodes to which it is assigned.
     pub replicas: Vec<u64>,
-    /// Those of them that were removed from the cluster for good, and can't be started again.
+    /// Those of them that were removed from the cluster permanently, and can't be started again.
     pub removed: Vec<u64>,
     /// How many replicas it should have, even if fewer are assigned; 0 if that is unknown.
     pub wanted: usize,

@@ -125,7 +125,7 @@ pub struct GroupStatus {
     pub leader: Option<u64>,
     /// Entries applied by this replica.
     pub applied: u64,
-    /// Why the replica has stopped for good, if it has.
+    /// Why the replica has stopped permanently, if it has.
     pub stopped: Option<String>,
     /// Whether the replica is idle because there are no writes.
     #[serde(default)]

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 #[serde(default, deny_unknown_fields)]
 #[non_exhaustive]
 pub struct RecoveryRequest {
-    /// The cores that are lost for good. A plan without any takes those that are down or have lost their data.
+    /// The cores that are lost permanently. A plan without any takes those that are down or have lost their data.
     pub lost: Vec<u64>,
     /// Whether to recover. Otherwise nothing changes.
     pub confirm: bool,
@@ -18,7 +18,7 @@ pub struct RecoveryRequest {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct RecoveryView {
-    /// The cores that are removed for good.
+    /// The cores that are removed permanently.
     pub lost: Vec<u64>,
     /// The cores that continue.
     pub survivors: Vec<u64>,

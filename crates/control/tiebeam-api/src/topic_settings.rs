@@ -59,7 +59,7 @@ pub struct TopicUpdate {
 }
 
 choices! {
-    /// Settings of a topic for a common purpose. Sizes are those of each partition.
+    /// Settings of a topic for a common purpose. In a compacted topic, a preset also adds `delete` to `cleanup.policy`.
     pub enum TopicPreset {
         /// Keeps 3 segments of 1 MiB.
         Development = "development",

@@ -23,35 +23,36 @@ const NOT_BUILT: &str = "this program was built without backups; hint: enable th
 #[serde(default)]
 #[non_exhaustive]
 pub struct BackupSection {
-    /// The absolute path of an existing directory, or `s3://BUCKET/PREFIX`. Default none: this node makes no backups.
+    /// The repository: the absolute path of an existing directory, or `s3://BUCKET/PREFIX`. Without it, this node makes
+    /// no backups. An edge uses it only to list backups.
     pub location: String,
-    /// Time from the start of one backup to the next, in milliseconds, at least 1,000. Default 0: only on request.
+    /// Time from the start of one backup to the next, at least 1,000. With 0, backups are made only on request.
     pub interval_ms: u64,
-    /// How many of the cluster's newest backups are kept, from 1 to 10,000. Default 7.
+    /// How many of the cluster's newest backups are kept, from 1 to 10,000.
     pub keep: u32,
-    /// Backups that are younger than this many milliseconds are kept as well. Default 0.
+    /// Backups that are younger than this are kept as well.
     pub keep_ms: u64,
-    /// URL of the S3 server, such as `https://s3.example.com`. Default none: that of AWS for the region.
+    /// URL of the S3 server, such as `https://s3.example.com`. Without it, the node uses AWS.
     pub endpoint: String,
-    /// Region of the bucket. Default none, which means `us-east-1`.
+    /// Region of the bucket. Without it, the region is `us-east-1`.
     pub region: String,
     /// Id of the access key for S3.
     pub access_key_id: String,
-    /// Secret of that key.
+    /// Secret of the access key for S3.
     pub secret_access_key: String,
-    /// Token of a temporary access key. Default none.
+    /// Token of a temporary access key.
     pub session_token: String,
-    /// Whether the `AWS_` variables give the credentials in the place of a key, as on EKS and ECS. Default false.
+    /// Whether the `AWS_` variables provide the credentials instead of an access key, as on EKS and ECS.
     pub aws_environment: bool,
-    /// URL of the instance metadata service that gives credentials in the place of a key. Default none: no such service
-    /// is ever asked.
+    /// URL of an instance metadata service that provides credentials instead of an access key. Without it, the node
+    /// never asks such a service.
     pub metadata_endpoint: String,
-    /// The buckets, each as `https://HOST/BUCKET`, for which bindings may use the credentials of the `AWS_` variables.
-    /// Default none, since those credentials may reach the backups. It needs no location.
+    /// The buckets for which bindings may use the credentials of the `AWS_` variables, each as `https://HOST/BUCKET`.
+    /// Other buckets are refused, because these credentials may reach the backups. This key needs no `backup.location`.
     pub binding_buckets: Vec<String>,
-    /// The key that encrypts new backups, from `tiebeam backup keygen`. Default none: they aren't encrypted.
+    /// The key that encrypts new backups, from `tiebeam backup keygen`. Without it, backups aren't encrypted.
     pub encryption_key: String,
-    /// Keys that only read earlier backups. Default none.
+    /// Earlier keys, which only decrypt existing backups.
     pub encryption_keys_previous: Vec<String>,
     /// Takes the place of the location in a simulation. No file or variable can set it.
     #[doc(hidden)]

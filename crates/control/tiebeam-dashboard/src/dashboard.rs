@@ -1,4 +1,70 @@
 //! Serves pages, their forms and their changes.
+//!
+//! These routes serve the dashboard. You can link to a page with the parameters below, and most lists also take
+//! `search`. POST receives the forms of a page. Pages mask secrets unless the address has `reveal=true`.
+//!
+//! | Route | Methods | Description |
+//! |---|---|---|
+//! | `/` | GET | The state of the cluster. It needs no role. |
+//! | `/events` | GET | The stream of changes to that page. It needs no role. |
+//! | `/events/{page}` | GET | The stream of changes to another page, with that page's parameters. |
+//! | `/sign-in` | GET, POST | Signs a browser in with `token`. |
+//! | `/sign-out` | POST | Signs a browser out. |
+//! | `/step-down` | POST | Transfers this node's leaderships. |
+//! | `/application` | GET | The drawing of all resources, or of the flow through one: `kind`, `name`. |
+//! | `/resources` | GET | Declared resources with their authors. |
+//! | `/links` | GET | Which nodes reach which. |
+//! | `/actors` | GET | The actors of `node`. |
+//! | `/actor` | GET | One actor: `pid`. |
+//! | `/services` | GET | Services with their instances. |
+//! | `/deployments` | GET | Deployments. |
+//! | `/deployment` | GET, POST | One deployment: `name`. With `instance`, also that instance's log. |
+//! | `/models` | GET | Models, and the memory budgets of the nodes. |
+//! | `/model` | GET, POST | One model: `name`. |
+//! | `/durable` | GET | The kinds of durable actors. |
+//! | `/durable-kind` | GET, POST | The actors and dead letters of one kind. |
+//! | `/durable-actor` | GET | One durable actor. |
+//! | `/keys` | GET | The keys below `prefix`. |
+//! | `/key` | GET, POST | One key: `name`. |
+//! | `/settings` | GET | Settings. |
+//! | `/setting` | GET, POST | The versions of a setting: `path`, `node`. |
+//! | `/topics` | GET | Topics. |
+//! | `/topic` | GET, POST | One topic: `name`. Its records begin at the offset `from` in `partition`. |
+//! | `/records` | GET | Searches the records of `topic`: `key`, `text`, `since`, `until`, `partition`. |
+//! | `/group` | GET, POST | One consumer group: `topic`, `name`. |
+//! | `/queues` | GET | Queues. |
+//! | `/queue` | GET, POST | One queue: `topic`, `name`. |
+//! | `/schemas` | GET | The subjects of the schema registry. |
+//! | `/schema` | GET, POST | One subject: `name`, `version`. |
+//! | `/pipelines` | GET | The pipelines of this node. |
+//! | `/routes` | GET | Routes. |
+//! | `/route` | GET, POST | One route: `name`. |
+//! | `/bridges` | GET | Bridges. |
+//! | `/bridge` | GET, POST | One bridge: `name`. |
+//! | `/workflows` | GET, POST | Workflow instances: `status`, `definition`, `started`, `attributes`. |
+//! | `/workflow` | GET, POST | One workflow instance: `id`. |
+//! | `/definitions` | GET | Workflow definitions. |
+//! | `/definition` | GET, POST | One definition: `name`, `version`. |
+//! | `/bindings` | GET, POST | Bindings, connections and substitutions. |
+//! | `/dead-letters` | GET, POST | Failed workflows and records. |
+//! | `/schedules` | GET | Schedules. |
+//! | `/schedule` | GET, POST | One schedule. |
+//! | `/analytics` | GET | Totals, durations and trends of workflows. |
+//! | `/telemetry` | GET | Charts of the cluster, and the list of metrics: `minutes`. |
+//! | `/metric` | GET | One metric: `name`, `function`, `by`, `aggregation`, `labels`, `minutes`. |
+//! | `/timeline` | GET | Events: `since`, `until`, `kind`, `node`, `correlation`, `trace`. |
+//! | `/alerts` | GET | Alerts and their rules. |
+//! | `/alert-rule` | GET, POST | One alert rule: `name`. |
+//! | `/audit` | GET | The newest changes through this node. |
+//! | `/users` | GET | Users. |
+//! | `/user` | GET, POST | One user: `name`. |
+//! | `/acls` | GET, POST | ACLs. |
+//! | `/quotas` | GET, POST | Quotas. |
+//! | `/backups` | GET, POST | Backups. |
+//! | `/backup-jobs` | GET | Backups, verifications and restores with their progress. |
+//! | `/chaos` | GET, POST | Chaos mode. |
+//! | `/demo` | GET, POST | Starts workflows that only wait. |
+//! | `/api` | GET | Every operation of the API, with a form that sends it. |
 
 use std::convert::Infallible;
 use std::fmt;

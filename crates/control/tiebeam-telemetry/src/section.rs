@@ -8,21 +8,21 @@ use tiebeam_subsystem::{InvalidValue, Section};
 /// The longest time for which a node can keep samples: a week.
 pub(crate) const RETENTION_MS_MAX: u64 = 7 * 24 * 3_600_000;
 
-/// The section `[metrics]`: the samples that a node keeps of its metrics.
+/// The samples that a node keeps of its metrics, and their export.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 #[non_exhaustive]
 pub struct MetricsSection {
-    /// The time between two samples, from 100 to 60,000 ms. Default: 10 s.
+    /// Time between two samples, from 100 to 60,000.
     pub interval_ms: u64,
-    /// How long samples are kept, from one interval to a week. Default: an hour.
+    /// How long the node keeps samples, from one interval to a week.
     pub retention_ms: u64,
-    /// The memory that the samples may take, at least 1 MiB. Beyond it, the largest metrics lose series. Default: 32 MiB.
+    /// Memory that the samples may take, at least 1 MiB. Beyond it, the largest metrics lose series.
     pub bytes_max: u64,
-    /// The address of a collector that accepts OTLP over HTTP, such as `http://127.0.0.1:4318`. Default: none, so
-    /// nothing is sent.
+    /// URL of a collector that accepts OTLP over HTTP, such as `http://127.0.0.1:4318`. Without it, no metrics are
+    /// exported.
     pub otlp: String,
-    /// The time between two exports to that collector, from 100 ms to an hour. Default: 30 s.
+    /// Time between two exports, from 100 to 3,600,000.
     pub otlp_interval_ms: u64,
 }
 

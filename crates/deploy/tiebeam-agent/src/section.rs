@@ -12,62 +12,80 @@ const PATTERN_BYTES_MAX: usize = 1024;
 /// Service managers kill processes that take long to stop.
 const HANDOVER_MS_MAX: u64 = 600_000;
 
-/// The settings for deployments, such as the programs and images that the node allows.
+/// What deployments may run on this node, and the ingress through which clients reach them. A core can have an ingress
+/// without `services.on_core`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 #[non_exhaustive]
 pub struct ServicesSection {
-    /// Whether a core node runs instances. An edge always does. Default false.
+    /// Whether a core runs service instances and loads models, as every edge does. A single node without a
+    /// configuration and an embedded node turn this on.
     pub on_core: bool,
-    /// The first words of the commands that may run, such as `python3 /opt/services/*`. Default none.
+    /// The commands that deployments may run, by their first words, such as `python3 /opt/services/*`.
+    ///
+    /// Any arguments may follow these words. So `python3` alone would allow `python3 -c`, and with it everything. A
+    /// word that ends in `*` matches any rest that has no `..` in its path.
+    ///
+    /// Well-known variables that load code, such as `PATH`, `LD_PRELOAD` and `PYTHONPATH`, are refused unless the entry
+    /// begins with them. Check which other such variables your program reads. An entry can restrict any variable:
+    /// `MODE=read /opt/tool` refuses other values of `MODE`, but doesn't set it.
+    ///
+    /// The node checks its lists at each start of an instance, whatever the cores say.
     pub allow_programs: Vec<String>,
-    /// Whether deployments may bring their own files, and run any command with them. Default false.
+    /// Whether deployments may bring their own files, and run any command with them.
     pub allow_files: bool,
-    /// Whether programs may get an identity as an edge of the cluster. Default false.
+    /// Whether deployed programs may join the cluster as edges.
     pub allow_nodes: bool,
-    /// The users as which programs may run, such as `www-data` or `app-*`. Default none: only the node's own.
+    /// Further users as which programs may run, such as `www-data` or `app-*`. Otherwise they run as the node's user.
     pub allow_users: Vec<String>,
-    /// Where instances have their data, delivered files and logs, as an absolute path. No other node may use it.
-    /// Default empty: `services` in the node's data directory.
+    /// Absolute path for the data, delivered files and logs of instances. No other node may use it. Without this key,
+    /// it is `services` in `node.dir`.
     pub dir: PathBuf,
-    /// The images that may run, such as `nginx:*`. Default none.
+    /// The images that deployments may run, such as `nginx:*`. A program of your own needs the feature `docker` for
+    /// them.
+    ///
+    /// `*` matches a `/` only if the entry has a `/`, or is `*` alone. So `nginx:*` doesn't allow `nginx:5000/other`.
+    ///
+    /// An allowed image may run any command as any user, and use every named volume and network of the engine.
     pub allow_images: Vec<String>,
-    /// Whether WebAssembly modules may run. Default true, if the program has the feature `wasm`.
+    /// Whether deployments may run WebAssembly modules, which are isolated. In a program of your own, the default is
+    /// `false` without the feature `wasm`.
     pub allow_modules: bool,
-    /// The socket of the Docker Engine. The node connects to it only for containers that are assigned to it. Default
-    /// `/var/run/docker.sock`.
+    /// The socket of the Docker Engine. The node connects to it only once it has to run a container.
     pub docker_socket: PathBuf,
-    /// The processor cores that instances may reserve together. Default 0: all that the node has.
+    /// Processor cores that instances may reserve together. 0 means all that the node has.
     pub cpu: f64,
-    /// The memory that instances may reserve together. Default 0: all that the node has.
+    /// Memory that instances may reserve together. 0 means all that the node has.
     pub memory_bytes: u64,
-    /// How long a stopping node keeps an instance running while no other node has a healthy one of its deployment, in
-    /// milliseconds. Default 10,000, at most 600,000.
+    /// How long a stopping node keeps an instance running while no other node has a healthy instance of the deployment.
+    /// At most 600,000.
     pub handover_ms: u64,
-    /// The address at which the node offers exposed deployments over HTTP, such as `0.0.0.0:80`. Default none.
+    /// Address of the ingress for HTTP, such as `0.0.0.0:80`.
     pub listen: String,
-    /// The address at which it offers them over HTTPS, such as `0.0.0.0:443`. Default none.
+    /// Address of the ingress for HTTPS, such as `0.0.0.0:443`.
     pub listen_https: String,
-    /// The certificates for HTTPS, in PEM format. A client gets the first that has the name for which it asks, or else
-    /// the first of all. Default none.
+    /// Up to 256 PEM files with the certificates of the ingress. A client gets the first certificate that has the
+    /// requested name, or else the first of all.
     pub https_certs: Vec<PathBuf>,
-    /// The private keys of these certificates, in the same order.
+    /// The PEM files with the private keys of `services.https_certs`, in the same order.
     pub https_keys: Vec<PathBuf>,
-    /// The IP address at which the node opens the ports of all TCP services. Default none.
+    /// IP address at which the ingress opens the ports of all TCP services.
     pub listen_tcp: String,
-    /// The networks of load balancers whose forwarding headers the node believes, such as `10.0.0.0/8`. Default none.
+    /// Up to 256 networks of load balancers whose forwarding headers the ingress trusts, such as `10.0.0.0/8`.
     pub trusted_proxies: Vec<String>,
-    /// The most connections of clients, and the most running requests. Default 0: a third of the limit of open files,
-    /// and at most 20,000.
+    /// Maximum number of connections to the ingress, and of running requests. 0 means a third of the limit of open
+    /// files, up to 20,000.
     pub connections_max: u32,
-    /// How long a request waits for the head of its answer, in milliseconds. Default 60,000.
+    /// How long the ingress waits for the headers of a response, from 100 to 30 days. Of this time, it waits at most 30
+    /// s for a healthy instance.
     pub answer_timeout_ms: u64,
-    /// How long a body, a WebSocket or a TCP connection may be silent, in milliseconds. Default 3,600,000.
+    /// How long a body, a WebSocket or a TCP connection may be silent, from 100 to 30 days.
     pub idle_timeout_ms: u64,
-    /// How long a stopping node lets streams without an end continue, in milliseconds. Default 10,000.
+    /// How long a stopping node lets endless streams continue, from 100 to 600,000.
     pub stop_timeout_ms: u64,
-    /// Whether a program refuses to start if it lacks the feature `node` for this section and `[models]`, or `docker`
-    /// for the images. Otherwise it logs what it doesn't run. Default true.
+    /// Whether a program of your own refuses to start if it lacks a feature that the configuration needs. `[services]`,
+    /// `[models]` and `node.labels` need `node`, and images need `docker`. With `false`, the program logs what it
+    /// doesn't run.
     pub required: bool,
 }
 

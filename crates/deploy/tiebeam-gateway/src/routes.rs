@@ -1,4 +1,26 @@
 //! The routes below `/services/`, by which HTTP clients call deployments.
+//!
+//! `/services/NAME` and every path below it lead to a healthy instance of the deployment `NAME`. The caller needs the
+//! role `operator`, or an ACL for that service.
+//!
+//! An instance that speaks HTTP gets the method, the rest of the path, the query, the headers and the body. Bodies of
+//! any size, server-sent events and WebSockets stream in both directions. Other instances take only POST without a
+//! path, and the call and its answer have up to 15 MiB each.
+//!
+//! | Header | Effect |
+//! |---|---|
+//! | `Tiebeam-Timeout-Ms` | How long the response may take to begin, from 1 to 3,600,000. Default: 30,000. |
+//! | `Idempotency-Key` | Allows a retry if the instance is lost. The service must recognise the repetition. |
+//! | `X-Forwarded-Prefix` | Tells the instance its prefix, `/services/NAME`. |
+//! | `Location` | In a response, a path that begins with `/` gets this prefix. |
+//! | `Tiebeam-Error` | In a response, says why the node answers instead of an instance. |
+//!
+//! These routes share their origin with the dashboard, so the node changes some headers:
+//!
+//! - It removes `Authorization`, `Proxy-Authorization`, `Cookie` and `Tiebeam-Token` from requests.
+//! - It removes `Set-Cookie`, `Clear-Site-Data`, `Strict-Transport-Security`, `Alt-Svc` and `Service-Worker-Allowed`
+//!   from responses.
+//! - It adds `Content-Security-Policy: sandbox` to responses.
 
 mod lingering_body;
 

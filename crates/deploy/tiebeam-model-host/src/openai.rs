@@ -1,4 +1,10 @@
 //! The routes of OpenAI's API below `/v1/`, so that its SDKs need only another address.
+//!
+//! Give an OpenAI SDK the base URL `http://HOST:4000/v1`. Calls need the role `operator`, or an ACL for the model.
+//!
+//! - `GET /v1/models` and `GET /v1/models/{name}` describe the models.
+//! - `POST /v1/embeddings`, `POST /v1/chat/completions`, `POST /v1/completions` and `POST /v1/responses` call a model.
+//! - `POST /v1/classify` calls a classifier, in the format of vLLM.
 
 use std::convert::Infallible;
 use std::sync::Arc;

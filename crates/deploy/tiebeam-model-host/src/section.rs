@@ -4,16 +4,16 @@ use http::Uri;
 use serde::{Deserialize, Serialize};
 use tiebeam_subsystem::{InvalidValue, Section};
 
-/// The settings for the models that a node loads. They apply to edges, and to cores with `services.on_core`.
+/// The models that this node loads. These keys apply to edges, and to cores with `services.on_core`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 #[non_exhaustive]
 pub struct ModelsSection {
-    /// The memory that models may reserve together. Default 0: half of what the node has.
+    /// Memory that models may reserve together. 0 means half of what the node has.
     pub memory_bytes: u64,
-    /// The library of ONNX Runtime, version 1.20 or newer. Default `libonnxruntime.so`, in the system's folders.
+    /// The library of ONNX Runtime, version 1.20 or newer. A name without a path is searched in the system's folders.
     pub onnx_runtime: PathBuf,
-    /// The Hugging Face Hub, or a mirror of it. Default `https://huggingface.co`.
+    /// URL of the Hugging Face Hub, or of a mirror.
     pub hub: String,
 }
 

@@ -9,22 +9,23 @@ use crate::usage::Resource;
 /// How far below its threshold an alarm or a refusal ends, in percent of the capacity.
 pub const HYSTERESIS_PERCENT: u32 = 5;
 
-/// The shares of each resource, in percent, above which alarms and refusals begin. With 100 they never do.
+/// The usage of each resource above which the node raises an alarm or refuses new work. Each value is a percentage from
+/// 10 to 100, and 100 turns the threshold off.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 #[non_exhaustive]
 pub struct Thresholds {
-    /// Default 90.
+    /// CPU usage that raises an alarm, averaged over about a minute.
     pub cpu_alarm_percent: u32,
-    /// Default 80.
+    /// Memory usage that raises an alarm.
     pub memory_alarm_percent: u32,
-    /// Default 90.
+    /// Memory usage at which the node refuses new work.
     pub memory_refuse_percent: u32,
-    /// Default 90.
+    /// Usage of the disk with `node.dir` that raises an alarm.
     pub disk_alarm_percent: u32,
-    /// Default 80.
+    /// Usage of file descriptors that raises an alarm.
     pub files_alarm_percent: u32,
-    /// Default 95.
+    /// Usage of file descriptors at which the node refuses new work.
     pub files_refuse_percent: u32,
 }
 

@@ -70,7 +70,7 @@ enum BackupCommand {
     /// Print the cluster's last backups, verifications and restores, with their progress or outcome.
     #[command(after_help = "Example: tiebeam backup jobs")]
     Jobs,
-    /// Print a new key for the setting backup.encryption_key. No node is asked.
+    /// Print a new key for backup.encryption_key in the configuration. No node is asked.
     #[command(after_help = "Example: tiebeam backup keygen > backup.key")]
     Keygen,
 }

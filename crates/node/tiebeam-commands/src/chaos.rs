@@ -37,10 +37,10 @@ enum ChaosCommand {
         #[arg(long, default_value = "10m", value_parser = duration_up_to_hours::<1>)]
         lasts: Duration,
     },
-    /// End it.
+    /// End chaos mode.
     #[command(after_help = "Example: tiebeam chaos stop")]
     Stop,
-    /// Print whether it is on, the faults so far, and how many workflows completed since it began.
+    /// Print whether chaos mode is on, the faults so far, and how many workflows completed since it began.
     #[command(after_help = "Example: tiebeam chaos status")]
     Status,
 }

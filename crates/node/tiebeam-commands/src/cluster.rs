@@ -106,8 +106,8 @@ enum ClusterCommand {
         #[command(flatten)]
         wait: Wait,
     },
-    /// Continue from the surviving cores after groups have lost their majority for good. Prints what would be done and
-    /// what may be lost; only --confirm does it.
+    /// Continue from the surviving cores after groups have lost their majority permanently. Prints what would be done
+    /// and what may be lost; only --confirm does it.
     #[command(after_help = "Example: tiebeam cluster recover --lost 1,2 --confirm")]
     Recover(recover::Args),
     /// Even out the replicas and leaders of the cores, and print them with the moves.

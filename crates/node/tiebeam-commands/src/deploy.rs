@@ -47,7 +47,8 @@ pub struct DeployArgs {
 
 #[derive(Debug, Subcommand)]
 enum DeployCommand {
-    /// Create or update a deployment, and wait until it runs. Status 1 if the new version was rolled back.
+    /// Create or update a deployment, and wait until it runs. Status 1 if the new version was rolled back. With a file
+    /// from tiebeam export, the command doesn't wait.
     #[command(after_help = "Example: tiebeam deploy apply resize.toml")]
     Apply {
         /// The deployment's file in TOML or JSON; - for standard input.

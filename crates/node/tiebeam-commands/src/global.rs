@@ -11,7 +11,8 @@ use crate::output::Output;
 /// so nothing reads these fields.
 #[derive(Debug, Args)]
 pub struct GlobalArgs {
-    /// HTTP address of a node: HOST, HOST:PORT, or a URL. Default: TIEBEAM_NODE, then the context, then 127.0.0.1:4000.
+    /// HTTP address of a node: HOST:PORT, or a URL. A HOST alone is tried at port 80 and then at 4000. Default:
+    /// TIEBEAM_NODE, then the context, then 127.0.0.1:4000.
     #[arg(long)]
     node: Option<NodeAddress>,
     /// A table for people, or JSON, one object a line.

@@ -20,7 +20,7 @@ use crate::output::Output;
 pub enum RightsCommands {
     /// Manage the users that are stored in the cluster, with their roles, passwords and tokens.
     User(UserArgs),
-    /// Allow and deny users actions on topics, groups, keys and workflow definitions.
+    /// Allow and deny users actions on topics, groups, keys, workflow definitions, services and models.
     Acl(AclArgs),
     /// Limit the bytes a second that users and Kafka's clients write and read.
     Quota(QuotaArgs),

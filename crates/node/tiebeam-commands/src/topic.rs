@@ -106,7 +106,8 @@ enum TopicCommand {
     #[command(after_help = "Example: printf 'ada:one apple\\nbob:two pears\\n' | \
                       tiebeam topic produce orders --key-separator :")]
     Produce(produce::Args),
-    /// Print records: their values, one a line, or with --output json all that is known of them.
+    /// Print records: their values, one a line, or with --output json all that is known of them. Warns of records that
+    /// were deleted before it read them.
     #[command(after_help = "Example: tiebeam topic consume orders --from end --follow --output json")]
     Consume(consume::Args),
 }

@@ -92,7 +92,8 @@ enum DevCommand {
     /// Print the nodes of the running cluster, with their process ids.
     #[command(after_help = "Example: tiebeam dev status")]
     Status,
-    /// Start a node that was stopped or killed, or that failed, and wait until it answers.
+    /// Start a node that was stopped or killed, or that failed, and wait until it answers, even if it isn't ready.
+    /// Fails if the node ends, or hasn't answered after 30 s.
     #[command(after_help = "Example: tiebeam dev start core-2")]
     Start { node: String },
     /// Stop a node gracefully, and wait until it has stopped.

@@ -81,7 +81,7 @@ enum Command {
     Cache(cache::CacheArgs),
     /// Inject faults into the running cluster, to check that its work continues.
     Chaos(chaos::ChaosArgs),
-    /// See the cluster: its groups and members.
+    /// Show the members and Raft groups of the cluster, and add, replace and remove nodes.
     Cluster(cluster::ClusterArgs),
     /// Print a script that lets a shell complete commands and options.
     #[command(after_help = "Example: tiebeam completions bash > /etc/bash_completion.d/tiebeam")]
@@ -108,7 +108,8 @@ enum Command {
     /// Print the recent log lines of all nodes, and change their log filters.
     #[command(after_help = "Example: tiebeam logs --level warn --since 15m --follow")]
     Logs(logs::LogsArgs),
-    /// List the metrics of the cluster, or print recent values of one, combined over the nodes.
+    /// List the metrics of the cluster, or print recent values of one, combined over the nodes. Standard error names
+    /// the nodes that didn't answer.
     #[command(after_help = "Example: tiebeam metrics tiebeam_log_commit_seconds --percentile 99 --by node --since 15m")]
     Metrics(metrics::MetricsArgs),
     /// See the pipelines that run on a node.
@@ -116,7 +117,8 @@ enum Command {
     /// Serve a node's dashboard and all commands on this machine, as an administrator with a certificate.
     #[command(after_help = "Example: tiebeam proxy --to 10.0.0.1:4400 --dir ca --name ada")]
     Proxy(proxy::Args),
-    /// Check each part of the running cluster, and say what to do.
+    /// Run the health check of the cluster, and say what to do. The exit status is 1 if a problem is critical, or if
+    /// something is unknown.
     #[command(after_help = "Example: tiebeam qa --section topics --verbose")]
     Qa(qa::QaArgs),
     #[command(flatten)]

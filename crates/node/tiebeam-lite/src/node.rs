@@ -17,7 +17,8 @@ pub(crate) enum NodeCommand {
     /// Move all instances of deployments, and all replicas, off a node. It stays in the cluster, and gets no new ones.
     #[command(after_help = "Example: tiebeam node drain edge-1 --wait")]
     Drain(rebalance::DrainArgs),
-    /// Ask a node whether it is ready for requests: status 0 if it is, else 1, as health checks of containers want it.
+    /// Ask a node whether it is ready for requests: the exit status is 0 if it is, and 1 otherwise. This suits the
+    /// health check of a container.
     #[command(after_help = "Example: tiebeam node health --live")]
     Health(health::Args),
     /// Get a certificate by a token of tiebeam ca token, and write a directory that a node can run on; prints the command that runs it.

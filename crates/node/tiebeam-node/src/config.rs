@@ -3,6 +3,9 @@
 //!
 //! The [`Default`] of each section has the values that apply when the file doesn't have these keys. An empty text, path
 //! or list means that there is no value.
+//!
+//! `make reference` generates `docs/reference/configuration.md` from the sections. So write their doc comments for
+//! users, and leave out the defaults, which it takes from the code.
 
 mod check;
 mod environment;
@@ -105,8 +108,8 @@ pub struct Config {
     pub log: LogSection,
     /// `[background]`
     pub background: BackgroundSection,
-    /// `[apps.NAME]`: the settings of applications, which define their own keys. An application without a section
-    /// doesn't run.
+    /// The settings of the application `NAME` in a program of your own. Each application defines its own keys. An
+    /// application without a section runs only if the program adds it with `Program::app`.
     pub apps: BTreeMap<String, toml::Table>,
 }
 
@@ -130,24 +133,25 @@ impl fmt::Debug for Config {
     }
 }
 
-/// The addresses on which the node listens.
+/// The addresses on which the node listens. An address is `HOST:PORT`, where `HOST` is a name, an IPv4 address, or an
+/// IPv6 address in brackets. An address without a port gets the default port.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ListenSection {
-    /// UDP address for other nodes. Default 0.0.0.0:4400.
+    /// UDP address for other nodes and for administrators.
     pub quic: SocketAddr,
-    /// Address at which other nodes reach this one, `ADDRESS:PORT` or `NAME:PORT`, if it differs from the one on which
-    /// it listens, as behind a port mapping. A name is resolved when the node starts. Default none: the address is
-    /// detected.
+    /// The `HOST:PORT` at which other nodes reach this node, for example behind a port mapping. A name is resolved when
+    /// the node starts. Without this key, the address is detected.
     pub advertise: String,
-    /// Size of the socket's receive buffer and of its send buffer, in bytes. If the system grants less, packets may be
-    /// lost under load, and the node logs a warning. Default 8,388,608, from 65,536 to 1 GiB.
+    /// Size of the socket's receive buffer and of its send buffer, from 65,536 to 1 GiB. Linux limits them to
+    /// `net.core.rmem_max` and `net.core.wmem_max`. With smaller buffers, the node logs a warning and may lose packets
+    /// under load.
     pub buffer_bytes: usize,
-    /// TCP address for the dashboard, `/api` and `/metrics`. Default 127.0.0.1:4000.
+    /// TCP address for the dashboard, the HTTP API and `/metrics`.
     pub http: SocketAddr,
-    /// Names by which browsers on this machine reach that address, beside names without a dot, the machine's own name
-    /// and the node's. Requests for other names are refused, since they may come from another site's page. Default
-    /// none.
+    /// Further DNS names by which browsers on this machine may open `listen.http`. Names without a dot, the machine's
+    /// name and the node's name always work. Other names are refused, because the request may come from another site's
+    /// page.
     pub http_names: Vec<String>,
 }
 
@@ -159,30 +163,30 @@ impl Default for ListenSection {
     }
 }
 
-/// The files of the node's identity, in PEM format.
+/// The PEM files with which the node proves its identity to other nodes.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct TlsSection {
-    /// Certificate of the cluster's authority.
+    /// File with the certificates of 1 to 8 trusted authorities. Required.
     pub ca: PathBuf,
-    /// The node's certificate.
+    /// File with the node's certificate, followed by up to 4 intermediate certificates. Required.
     pub cert: PathBuf,
-    /// The node's private key.
+    /// File with the node's private key, without a passphrase. Required.
     pub key: PathBuf,
 }
 
-/// Protects the HTTP address.
+/// Encryption and trust at the HTTP address.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 #[non_exhaustive]
 pub struct HttpsSection {
-    /// Whether `listen.http` serves HTTPS. Default false.
+    /// Whether `listen.http` serves HTTPS.
     pub enabled: bool,
-    /// Certificate that clients see, in PEM format, with its intermediate authorities. Default none: the node's own.
+    /// PEM file with the certificate for HTTPS and its intermediates. Without it, the node uses `tls.cert`.
     pub cert: PathBuf,
-    /// Private key of this certificate, in PEM format.
+    /// PEM file with the private key of `https.cert`, without a passphrase.
     pub key: PathBuf,
-    /// Whether a request from this machine without a token has all rights, with or without encryption. Default true.
+    /// Whether requests from this machine have all rights without a token. This also applies without `https.enabled`.
     pub trust_local: bool,
 }
 
@@ -198,52 +202,52 @@ impl HttpsSection {
     }
 }
 
-/// The cluster to which the node belongs. These keys are the same on every node. A node that joins by token receives
-/// the whole section.
+/// The cluster to which the node belongs. These keys must be the same on every node. A node that joins by token
+/// receives the whole section.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ClusterSection {
-    /// Name of the cluster, at most 16 bytes, as in the certificate.
+    /// Name of the cluster, as in the certificates: up to 16 lower-case letters, digits or hyphens. Required.
     pub name: String,
-    /// A secret that all nodes share, at least 16 bytes.
+    /// A secret that all nodes share, of at least 16 bytes. Required.
     pub cookie: String,
-    /// The previous cookie, which is accepted while nodes change to the new one. Default none.
+    /// The previous cookie, which stays accepted while the nodes change to a new one.
     pub cookie_previous: String,
-    /// Ids of revoked nodes, which are refused with any certificate. At most 10,000 together with the serial numbers.
-    /// Default none.
+    /// Ids of nodes that are refused, whatever certificate they have. At most 10,000 together with
+    /// `cluster.revoked_serials`.
     pub revoked_nodes: Vec<u64>,
-    /// Serial numbers of revoked certificates, in hexadecimal as `openssl x509 -serial` prints them. Default none.
+    /// Serial numbers of refused certificates, in hexadecimal as `openssl x509 -serial` prints them.
     pub revoked_serials: Vec<String>,
-    /// The core nodes that found the cluster, with their addresses: `ID = "ADDRESS:PORT"` or `ID = "NAME:PORT"`. A name
-    /// is resolved again when its node can't be reached. 1 to 9 nodes; an odd number is best. Later these addresses
-    /// only help to find the cluster, while `tiebeam cluster add`, `remove` and `replace` change the voters. A core
-    /// node that isn't listed is a spare. Only founders need this key; other nodes may have `seeds` instead.
+    /// The 1 to 9 cores that found the cluster, each as `ID = "HOST:PORT"`. The founders need this key. Other nodes
+    /// need it or `cluster.seeds`.
+    ///
+    /// An odd number of cores is best. A name is resolved again when its node can't be reached.
+    ///
+    /// After the founding, these addresses only help nodes to find the cluster. Change the cores with
+    /// `tiebeam cluster add`, `remove` and `replace`. A core that isn't listed starts as a spare.
     pub cores: BTreeMap<String, String>,
-    /// Addresses of any members, through which the node finds the others: `"ADDRESS:PORT"`, `"NAME:PORT"` or
-    /// `"file:PATH"`. At most 64. Default none.
+    /// Up to 64 members through which the node finds the others, each as `"HOST:PORT"` or `"file:PATH"`.
     pub seeds: Vec<String>,
-    /// Which part of a split cluster continues: `majority`, the part that reaches a majority of `cores`, or `none`, if
-    /// no part should stop. Default `majority`.
+    /// Which side of a network split continues. With `majority`, it is the side that reaches a majority of the cores.
+    /// With `none`, no side stops.
     pub split: String,
-    /// What happens to the services of a node that is cut off, unless they specify it themselves: with `serve` they
-    /// continue with the data that they have, with `stop` those that a supervisor can restart are stopped until the
-    /// node is back. Default `serve`.
+    /// What services do by default while their node is cut off. With `serve`, they continue with the data that they
+    /// have. With `stop`, services that a supervisor can restart are stopped until the node is back.
     pub cut_off: String,
-    /// To which nodes an edge node connects: `cores` adds other edges only on demand, `all` is for small clusters whose
-    /// edges all communicate. Default `cores`.
+    /// The nodes to which an edge connects. With `cores`, it connects to other edges only on demand. `all` suits small
+    /// clusters whose edges all communicate.
     pub edges: String,
-    /// Whether two nodes that can't reach each other communicate through a core. Without it, this node neither uses a
-    /// relay nor is one. Default true.
+    /// Whether two nodes that can't reach each other communicate through a core. With `false`, this node neither uses a
+    /// relay nor is one.
     pub relay: bool,
-    /// Duration of the leases that ensure that an actor runs only once, in milliseconds, from 500 to 60,000. After a
-    /// node fails, such an actor starts elsewhere after this time. Default 4,000.
+    /// How long the singletons and virtual actors of a failed node take to start elsewhere, from 500 to 60,000. It is
+    /// the duration of the leases that keep them from running twice.
     pub lease_ms: u64,
-    /// How long a connection may be silent before it counts as lost, in milliseconds, from 500 to 60,000. A keep-alive
-    /// is sent four times as often. Increase it for nodes or networks with pauses, decrease it to detect failed nodes
-    /// sooner. Default 3,000.
+    /// How long a connection may be silent before it counts as lost, from 500 to 60,000. Increase it for nodes or
+    /// networks with pauses. Decrease it to detect failed nodes sooner.
     pub idle_timeout_ms: u64,
-    /// How long a core node may be down before a spare one replaces it, in milliseconds, at most a week. The lost node
-    /// can't come back with its old id. With 0, core nodes are only replaced manually. Default 600,000, ten minutes.
+    /// How long a core may be down before a spare replaces it permanently, or the other cores take over its replicas.
+    /// At most a week. With 0, cores are only replaced manually.
     pub replace_after_ms: u64,
 }
 
@@ -291,17 +295,17 @@ impl fmt::Debug for ClusterSection {
     }
 }
 
-/// Lets new nodes join by token. Only for core nodes that have the authority's key.
+/// Lets new nodes join by token. Only a core that has the key of the certificate authority takes this section.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct JoinSection {
-    /// Directory of the authority, as made by `tiebeam ca init`: `ca.pem`, `ca.key` and `tokens/`. Default none: nodes
-    /// then need a certificate to join.
+    /// Directory of the certificate authority, as `tiebeam ca init` writes it. With it, this core admits nodes by token
+    /// and renews certificates.
     pub authority: PathBuf,
-    /// UDP address for joining nodes. Default 0.0.0.0:4401.
+    /// UDP address for joining nodes.
     pub listen: SocketAddr,
-    /// Lifetime of the certificates that this node issues, in hours, from 24 to 168. Nodes renew them after two thirds
-    /// of it. Default 168.
+    /// Lifetime of the certificates that this node issues, from 24 to 168. Nodes renew a certificate after two thirds
+    /// of its lifetime.
     pub certificate_hours: u32,
 }
 
@@ -315,14 +319,16 @@ impl Default for JoinSection {
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct AccessSection {
-    /// People and programs that may sign in, as `tiebeam access token` prints them: `NAME = "ROLE:HASH"`. The role is
-    /// `viewer`, `operator` or `administrator`. At most 1,000. Default none.
+    /// Up to 1,000 tokens, as `tiebeam access token` prints them: `NAME = "ROLE:HASH"` or
+    /// `NAME = "ROLE:HASH:SIGNING_KEY"`. Unlike the tokens of stored users, these work while the cluster has no
+    /// majority.
     pub tokens: BTreeMap<String, String>,
-    /// Networks whose machines may send requests, such as `10.0.0.0/8`. This machine always may. At most 1,000. Default
-    /// none: all.
+    /// Up to 1,000 networks that may send requests, such as `10.0.0.0/8`. An empty list allows all. This machine is
+    /// always allowed.
     pub networks: Vec<String>,
-    /// How many requests each address of another machine may send in a minute. Default 0: any number. `/api/analytics`
-    /// has a limit of its own.
+    /// How many requests each remote address may send in a minute. 0 means no limit. Further requests get status 429
+    /// and `Retry-After`. Under a limit, responses have the headers `X-RateLimit-Limit`, `X-RateLimit-Remaining` and
+    /// `X-RateLimit-Reset`.
     pub requests_per_minute: u32,
 }
 
@@ -340,7 +346,7 @@ impl fmt::Debug for AccessSection {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ChaosSection {
-    /// Whether `tiebeam chaos start` may kill actors and connections of this node. Default false.
+    /// Whether `tiebeam chaos start` may kill actors and connections of this node.
     pub allowed: bool,
 }
 

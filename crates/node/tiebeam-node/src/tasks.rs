@@ -40,15 +40,14 @@ const RESTART_WAIT: Duration = Duration::from_secs(15);
 /// How long a cancellation waits for the end of its task.
 const CANCEL_WAIT: Duration = Duration::from_secs(2);
 
-/// The limits of background tasks.
+/// The limits of the supervised background tasks in a program of your own.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 #[non_exhaustive]
 pub struct BackgroundSection {
-    /// The number of tasks that may run at once. Default 10,000, at most 100,000.
+    /// How many tasks may run at once, from 1 to 100,000.
     pub tasks_max: u32,
-    /// How long a node that stops waits for its tasks before it cancels them, in milliseconds. Default 5,000, at most
-    /// 600,000.
+    /// How long a stopping node waits for its tasks before it cancels them, at most 600,000.
     pub drain_ms: u64,
 }
 

@@ -1,4 +1,7 @@
 //! The part of the REST API of Confluent's Schema Registry that serializers and consoles need.
+//!
+//! The API of Confluent's Schema Registry is below `/schema-registry`. Reading needs the role `viewer`, and registering
+//! a schema needs the role `operator`. An ACL can allow either. All other changes need the role `administrator`.
 
 mod adapter;
 mod request;

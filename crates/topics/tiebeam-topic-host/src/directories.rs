@@ -37,12 +37,12 @@ const ANNOUNCE_PAUSE: Duration = Duration::from_secs(1);
 #[serde(default)]
 #[non_exhaustive]
 pub struct TopicsSection {
-    /// Further directories for segments, each with the name by which topics choose it. Default none.
+    /// Further directories for segments, such as `{ cold = "/mnt/cold/tiebeam" }`. A topic chooses one by its name.
     pub directories: BTreeMap<String, PathBuf>,
-    /// How many bytes a second the node copies from other replicas, for its new, lagging and damaged ones together. It
-    /// must exceed the rate at which their topics grow. Default 104,857,600, at least 1,048,576.
+    /// How fast the core copies segments from other replicas, for all its new, lagging and damaged replicas together.
+    /// At least 1 MiB. It must exceed the rate at which their topics grow.
     pub copy_bytes_per_second: u64,
-    /// How many bytes all topics in memory may take together. Default 1,073,741,824, at least 67,108,864.
+    /// Memory that all topics with `storage=memory` may take together, at least 64 MiB.
     pub memory_bytes: u64,
 }
 

@@ -1,4 +1,13 @@
 //! Passes each request to the action that it names.
+//!
+//! These routes serve the API of AWS Step Functions. A viewer may use the actions that read, and the others need the
+//! role `operator`.
+//!
+//! | Route | Methods | Description |
+//! |---|---|---|
+//! | `/` | POST | For an SDK whose endpoint is the node's address. |
+//! | `/step-functions` | POST | For an endpoint with a path, as behind a reverse proxy. |
+//! | `/step-functions/` | POST | The same. |
 
 use axum::body::Bytes;
 use axum::extract::State;

@@ -3,15 +3,15 @@ use tiebeam_http::AllowedHosts;
 use tiebeam_states::service_models::ServiceModels;
 use tiebeam_subsystem::{InvalidValue, Section};
 
-/// The HTTP requests that tasks of workflows send from this node.
+/// The HTTP requests that workflow tasks send from this node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct TasksSection {
-    /// Hosts that tasks may call: names, `*.DOMAIN` or addresses, each with an optional `:PORT`. Default none: all
-    /// except link-local addresses.
+    /// Hosts that workflow tasks and the webhooks of routes may call, such as `api.example.com`, `*.example.com:443` or
+    /// `10.0.0.7`. An empty list allows all except link-local addresses.
     pub hosts: Vec<String>,
-    /// The folder `botocore/data` of an SDK of AWS, against whose models `TestState` checks mocked results. Default
-    /// none: they aren't checked.
+    /// The folder `botocore/data` of an AWS SDK. With it, `TestState` checks mocked results against the API models of
+    /// AWS.
     pub aws_models: String,
 }
 

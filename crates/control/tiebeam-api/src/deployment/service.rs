@@ -23,7 +23,7 @@ pub struct ServiceSpec {
     /// The keys that every release understands.
     #[serde(flatten)]
     pub base: DeploymentSpec,
-    /// The host names and paths at which the listeners for services offer it.
+    /// The host names and paths at which the ingress offers it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expose: Option<ExposeSpec>,
     /// Set if its instances take TCP connections.
@@ -109,7 +109,7 @@ impl DerefMut for ServiceSpec {
     }
 }
 
-/// Where the listeners for services offer a deployment. It claims each of its paths at each of its hosts.
+/// Where the ingress offers a deployment. It claims each of its paths at each of its hosts.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 #[non_exhaustive]

@@ -29,7 +29,7 @@ pub struct DeploymentView {
     pub waiting_for: String,
     /// The newest update, if it has failed.
     pub rolled_back: Option<RollbackView>,
-    /// What it claims on the listeners for services, such as `shop.example.org/api`, `*/lab` or `tcp :6379`.
+    /// What it claims at the ingress, such as `shop.example.org/api`, `*/lab` or `tcp :6379`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub addresses: Vec<String>,
     /// The nodes that are down and have the data of instances, which wait for them.

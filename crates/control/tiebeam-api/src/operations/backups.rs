@@ -17,7 +17,8 @@ crate::operations! {
 
     /// Starts a backup on this node.
     ///
-    /// The answer comes when the job has begun. The list of jobs shows how it ends.
+    /// The answer comes when the job has begun. The list of jobs shows how it ends. The status is 409 while another job
+    /// runs.
     CreateBackup: POST "/api/backups" -> Json<BackupJobView> {
         role: Administrator,
         optional {
@@ -55,6 +56,8 @@ crate::operations! {
     }
 
     /// Ends a drill: routes, schedules, deployments, workflows and backups run. Bridges are resumed one by one.
+    ///
+    /// The status is 409 if there is no drill, or if its restore hasn't finished.
     EndDrill: DELETE "/api/backup-drill" -> NoContent {
         role: Administrator,
     }

@@ -11,7 +11,8 @@ crate::operations! {
 
     /// Drops one entry or all entries of a cache on all nodes.
     ///
-    /// The answer comes when a majority has stored the invalidation. Other nodes apply it shortly after.
+    /// The answer comes when a majority has stored the invalidation. Other nodes apply it shortly after. The status is
+    /// 404 if no node has the cache.
     InvalidateCache: POST "/api/caches/{cache}/invalidate" -> NoContent {
         role: Operator,
         path {

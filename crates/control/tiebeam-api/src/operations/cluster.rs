@@ -9,14 +9,15 @@ crate::operations! {
         role: Public,
     }
 
-    /// Returns the cluster's epoch, which each founding, recovery and restore changes. Needs cluster version 4.
+    /// Returns the cluster's epoch, which each founding, recovery and restore changes.
     GetEpoch: GET "/api/epoch" -> Json<EpochView> {
         role: Viewer,
     }
 
     /// Founds a new, empty cluster with cores that have no data, and that refuse to found one by themselves.
     ///
-    /// The node must be a core. All founders must be up, and no core that is up may have data.
+    /// The node must be a core. All founders must be up, and no core that is up may have data. Otherwise the status is
+    /// 409.
     FoundCluster: POST "/api/founding" -> NoContent {
         role: Administrator,
     }
@@ -36,12 +37,12 @@ crate::operations! {
             node: u64,
         }
         optional {
-            /// The id of a core node that it replaces, and that is removed for good.
+            /// The id of a core node that it replaces, and that is removed permanently.
             of: u64,
         }
     }
 
-    /// Removes a node for good.
+    /// Removes a node permanently.
     RemoveNode: DELETE "/api/cores/{node}" -> NoContent {
         role: Administrator,
         path {
@@ -60,12 +61,13 @@ crate::operations! {
         role: Viewer,
     }
 
-    /// Raises the cluster's version to the newest.
+    /// Raises the cluster's version to the newest. Status 409 names the nodes that prevent it.
     FinalizeUpgrade: POST "/api/upgrade/finalize" -> NoContent {
         role: Administrator,
     }
 
-    /// Computes a checksum of the state of each replica on this node.
+    /// Computes a checksum of the state of each replica on this node. Idle replicas of a Raft group have equal
+    /// checksums.
     ComputeChecksums: POST "/api/upgrade/checksums" -> Json<Vec<StateChecksum>> {
         role: Administrator,
     }

@@ -74,6 +74,9 @@ crate::operations! {
     }
 
     /// Creates or changes one resource. It needs the role that the kind's own operations need.
+    ///
+    /// Repeat the request while the answer has `in_progress`. The status is 409 if the change would exceed the limit of
+    /// the kind, or overwrite an unreadable record.
     ApplyResource: PUT "/api/resources/{kind}" -> Json<AppliedResource> {
         role: Operator,
         path {

@@ -30,7 +30,8 @@ crate::operations! {
         }
     }
 
-    /// Stores a part of an archive whose upload has begun. Parts may come in any order, and more than once.
+    /// Stores a part of an archive whose upload has begun. Parts may come in any order, and more than once. The status
+    /// is 400 if the part has another hash.
     StoreFilesPart: PUT "/api/deployment-files/{sha256}/{index}" -> NoContent {
         role: Administrator,
         path {

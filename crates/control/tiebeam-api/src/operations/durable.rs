@@ -34,7 +34,7 @@ crate::operations! {
         path {
             /// The kind of the actors.
             kind: String,
-            /// The key of the actor.
+            /// The key of the actor. Encode a slash as `%2F`.
             key: String,
         }
         optional {
@@ -51,23 +51,23 @@ crate::operations! {
         path {
             /// The kind of the actors.
             kind: String,
-            /// The key of the actor.
+            /// The key of the actor. Encode a slash as `%2F`.
             key: String,
         }
     }
 
     /// Calls a method of a durable actor that has opted in, and returns its reply.
     ///
-    /// If the method returns an error, the answer has the status 409 and that error as its member `data`. Calls with the
-    /// same header `Idempotency-Key` take effect once and get the same answer, for 24 hours; another call with that key
-    /// gets the status 422.
+    /// If the method returns an error, the answer has the status 409 and that error as its member `data`. If the method
+    /// panics, the status is 500. Calls with the same header `Idempotency-Key` take effect once and get the same
+    /// answer, for 24 hours; another call with that key gets the status 422.
     CallDurableActor: POST "/api/durable/{kind}/{key}/{method}" -> JsonText {
         role: Operator,
         audit: Remote,
         path {
             /// The kind of the actors.
             kind: String,
-            /// The key of the actor.
+            /// The key of the actor. Encode a slash as `%2F`.
             key: String,
             /// The name of the method.
             method: String,

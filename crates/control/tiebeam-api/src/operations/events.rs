@@ -5,6 +5,9 @@ crate::operations! {
     tag = "events";
 
     /// Returns a page of the stored events that match all filters.
+    ///
+    /// Continue until `next` is null, even after a short page. Pages follow the order in which events were stored, so
+    /// an event that waited on a cut-off node is on a later page than its time suggests.
     ListEvents: GET "/api/events" -> Json<EventPage> {
         role: Viewer,
         optional {
@@ -30,6 +33,9 @@ crate::operations! {
     }
 
     /// Streams the events that match all filters, in the order in which they are stored.
+    ///
+    /// Each event has the `cursor` with which another stream continues. The stream ends with an error if retention
+    /// overtakes it.
     FollowEvents: GET "/api/events/follow" -> Events<EventView> {
         role: Viewer,
         optional {

@@ -4,7 +4,8 @@ use crate::{JoinRole, JoinTokenView, NewJoinToken};
 crate::operations! {
     tag = "cluster";
 
-    /// Creates a token with which hosts join the cluster. Needs cluster version 5, and a core with `join.authority`.
+    /// Creates a token with which hosts join the cluster. The node must be a core with `join.authority`; other nodes
+    /// answer with status 409.
     CreateJoinToken: POST "/api/join-tokens" -> Json<NewJoinToken> {
         role: Administrator,
         required {

@@ -8,12 +8,12 @@ use crate::{AuditEntry, Health, PipelineView};
 crate::operations! {
     tag = "node";
 
-    /// Returns whether the node is ready for requests, with the reasons why it isn't.
+    /// Returns whether the node is ready for requests, with the reasons why it isn't. The status is 503 if it isn't.
     GetHealth: GET "/api/health" -> Probe<Health> {
         role: AnySite,
     }
 
-    /// Returns whether the node can become ready without a restart.
+    /// Returns whether the node can become ready without a restart. The status is 503 if only a restart can help.
     GetLiveness: GET "/api/live" -> Probe<Health> {
         role: AnySite,
     }
@@ -23,7 +23,7 @@ crate::operations! {
         role: Public,
     }
 
-    /// Returns the description of this API in OpenAPI 3.1.
+    /// Returns the description of this API in OpenAPI 3.1. It also lists the methods of durable actors that have a URL.
     GetOpenapi: GET "/api/openapi.json" -> Json<Value> {
         role: Viewer,
     }
@@ -42,7 +42,7 @@ crate::operations! {
         role: Viewer,
     }
 
-    /// Lists the newest changes that were made through this node, and who made them.
+    /// Lists the newest changes and refusals of this node, and who caused them.
     ListAuditEntries: GET "/api/audit" -> Json<Vec<AuditEntry>> {
         role: Viewer,
     }

@@ -16,7 +16,7 @@ crate::operations! {
         optional {
             /// The name of the node to which the setting applies. Default: all nodes.
             node: String,
-            /// Who asks. Reads aren't recorded; it is accepted because the commands of earlier versions send it.
+            /// Has no effect. It is accepted because the commands of earlier versions send it.
             by: String,
         }
     }
@@ -35,6 +35,9 @@ crate::operations! {
     }
 
     /// Sets a setting.
+    ///
+    /// Settings below `tiebeam/secrets/` are secrets. Only administrators read and change them, and lists for other
+    /// roles leave them out.
     SetSetting: PUT "/api/config/{*path}" -> Json<StoredSetting> {
         role: Operator,
         path {
@@ -44,7 +47,7 @@ crate::operations! {
         optional {
             /// The name of the node to which the setting applies. Default: all nodes.
             node: String,
-            /// Who makes the change.
+            /// The author of the change. Default: the caller.
             by: String,
             /// Another value in JSON, which is stored if the schema doesn't allow the one in the body.
             or: String,
@@ -65,7 +68,7 @@ crate::operations! {
         optional {
             /// The name of the node to which the setting applies. Default: all nodes.
             node: String,
-            /// Who makes the change.
+            /// The author of the change. Default: the caller.
             by: String,
         }
     }
@@ -84,7 +87,7 @@ crate::operations! {
         optional {
             /// The name of the node to which the setting applies. Default: all nodes.
             node: String,
-            /// Who makes the change.
+            /// The author of the change. Default: the caller.
             by: String,
         }
     }

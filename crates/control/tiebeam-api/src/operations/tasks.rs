@@ -15,7 +15,8 @@ crate::operations! {
         }
     }
 
-    /// Cancels a background task of any node, and answers when it has ended.
+    /// Cancels a background task of any node, and answers when it has ended. The status is 409 if the task still
+    /// computes after 2 s.
     CancelTask: DELETE "/api/tasks/{pid}" -> NoContent {
         role: Operator,
         path {

@@ -36,7 +36,7 @@ crate::operations! {
         }
     }
 
-    /// Sets how much a topic keeps, or adds partitions.
+    /// Replaces all retention limits of a topic, or adds partitions.
     AlterTopic: PATCH "/api/topics/{topic}" -> Json<TopicView> {
         role: Operator,
         path {
@@ -156,7 +156,8 @@ crate::operations! {
         }
     }
 
-    /// Lists the records that were deleted before a reader had finished them. Fails unless all partitions answer.
+    /// Lists the records that were deleted before a reader had finished them. The status is 503 while a partition
+    /// doesn't answer.
     ListLosses: GET "/api/topics/{topic}/losses" -> Json<Vec<LossView>> {
         role: Viewer,
         path {

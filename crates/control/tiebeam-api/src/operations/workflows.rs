@@ -163,6 +163,8 @@ crate::operations! {
     }
 
     /// Starts an instance of a `definition` or of `code`, unless there is one with this id.
+    ///
+    /// The status is 409 if an instance of another workflow has the id. The answer has no result; GET returns it.
     StartWorkflow: PUT "/api/workflows/{id}" -> Json<StartedView> {
         role: Operator,
         audit: Remote,
@@ -291,7 +293,7 @@ crate::operations! {
         }
     }
 
-    /// Lists the signals that an instance hasn't read, the oldest first. Needs cluster version 4.
+    /// Lists the signals that an instance hasn't read, the oldest first.
     ListWorkflowSignals: GET "/api/workflows/{id}/signals" -> Json<Vec<SignalView>> {
         role: Viewer,
         path {

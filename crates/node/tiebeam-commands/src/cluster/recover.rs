@@ -12,7 +12,8 @@ use crate::output::{Output, printable, show, stdout};
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Args {
-    /// The cores that are lost for good. Without --confirm, the default is those that are down or have lost their data.
+    /// The cores that are permanently lost. Without --confirm, the default is those that are down or have lost their
+    /// data.
     #[arg(long, value_name = "ID,ID", value_delimiter = ',')]
     lost: Vec<u64>,
     /// Recover. This can't be undone: the lost cores are never accepted again, even with their data.

@@ -23,7 +23,8 @@ const ERROR_CHARS_MAX: usize = 2_000;
 pub(super) struct Args {
     /// The name of the deployment.
     service: String,
-    /// The request, usually JSON; @FILE for a file, @- for standard input. Without it the method is GET.
+    /// The request, usually JSON; @FILE for a file, @- for standard input, of up to 8 MiB. Without it the method is
+    /// GET.
     request: Option<String>,
     /// The path and query, for a service that speaks HTTP.
     #[arg(long, default_value = "/")]

@@ -65,7 +65,7 @@ enum GroupCommand {
         #[arg(long)]
         dead_letter_topic: Option<String>,
     },
-    /// Delete a group and its offsets. It must have no members.
+    /// Delete a group and its offsets. It must have no members. Groups that the cluster itself uses can't be deleted.
     #[command(after_help = "Example: tiebeam group delete orders billing")]
     Delete { topic: String, group: String },
 }

@@ -41,7 +41,7 @@ pub(super) struct StartArgs {
     /// Names the instance; starting it again changes nothing. Without it a new id is drawn.
     #[arg(long)]
     id: Option<String>,
-    /// What the instance is given: JSON, or @FILE for a file with it, or @- for standard input.
+    /// The input of the instance: JSON, @FILE, or @- for standard input. An empty input is refused; write {} for none.
     #[arg(long, default_value = "{}")]
     input: String,
     /// The version of the definition; without it the newest.

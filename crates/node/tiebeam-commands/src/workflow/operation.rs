@@ -40,10 +40,10 @@ pub(super) enum DeadLetterCommand {
         #[arg(long, default_value_t = 50)]
         limit: u32,
     },
-    /// Print one of them: its status and its error.
+    /// Print the status and the error of a stuck or failed instance.
     #[command(after_help = "Example: tiebeam dead-letter show order-17")]
     Show { id: String },
-    /// Retry one or many: a stuck one where it stopped, a failed one from before its failure.
+    /// Retry one or many instances: a stuck one where it stopped, a failed one from before its failure.
     #[command(after_help = "Example: tiebeam dead-letter retry order-17\n         \
                       tiebeam dead-letter retry --definition order")]
     #[command(visible_alias = "redrive")]
@@ -51,7 +51,8 @@ pub(super) enum DeadLetterCommand {
         #[command(flatten)]
         selection: Selection,
     },
-    /// Start a new instance with another input, and mark the old one as resolved.
+    /// Start a new instance with another input, and mark the old one as resolved. The new instance needs an unused id,
+    /// and gets the attribute tiebeam.new-input-for=ID.
     #[command(after_help = "Example: tiebeam dead-letter replace order-17 order-17b --input '{\"seats\": 1}'")]
     Replace {
         id: String,
@@ -61,7 +62,7 @@ pub(super) enum DeadLetterCommand {
         #[arg(long)]
         input: String,
     },
-    /// Mark one or many as resolved. A stuck instance ends without compensations.
+    /// Mark one or many instances as resolved. A stuck instance ends without compensations.
     #[command(after_help = "Example: tiebeam dead-letter resolve order-17 --note 'refunded by hand'")]
     Resolve {
         #[command(flatten)]

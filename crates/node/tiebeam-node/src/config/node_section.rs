@@ -9,27 +9,26 @@ use serde::{Deserialize, Serialize};
 /// The label of a temporary edge. Deployments can select it like any other.
 const TEMPORARY_LABEL: &str = "tiebeam-temporary";
 
-/// The identity of the node.
+/// The identity of the node, and where it keeps its data.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(from = "NodeKeys", into = "NodeKeys")]
 pub struct NodeSection {
-    /// Id of the node, from 1. Ids are unique and never reused.
+    /// Id of the node, from 1. Never reuse the id of a removed node. Required.
     pub id: u64,
-    /// Name of the node, at most 16 bytes, as in its certificate.
+    /// Name of the node, as in its certificate: up to 16 lower-case letters, digits or hyphens. Required.
     pub name: String,
-    /// `core` or `edge`, as in its certificate.
+    /// `core` or `edge`, as in the node's certificate. Required.
     pub role: String,
-    /// Location of the node, such as a data centre or rack. Callers of services prefer instances in their own zone. At
-    /// most 64 bytes. Default none.
+    /// Location of the node, such as a data centre or a rack, in up to 64 bytes. Replicas are spread over the zones,
+    /// and calls of services prefer instances in the caller's zone.
     pub zone: String,
-    /// Names and values by which deployments select nodes: `NAME = "VALUE"`. At most 64, each of at most 256 bytes.
-    /// Default none. A [temporary](Self::is_temporary) edge also has `tiebeam-temporary = "true"`.
+    /// Up to 64 labels by which deployments select nodes, such as `{ gpu = "yes" }`. A name and its value have at most
+    /// 256 bytes together.
     pub labels: BTreeMap<String, String>,
-    /// Data directory. Default `/var/lib/tiebeam`.
+    /// The data directory.
     pub dir: PathBuf,
-    /// How long the node continues to serve after it was told to stop, in milliseconds. It first leaves groups, names,
-    /// presence and services, so new callers don't find its actors while pending calls complete. Default 500, at most
-    /// 60,000.
+    /// How long a stopping node still answers calls, up to 60,000. The node first leaves its groups, names and
+    /// services, so that new callers don't find it.
     pub drain_ms: u64,
 }
 
@@ -72,6 +71,8 @@ struct NodeKeys {
     labels: BTreeMap<String, String>,
     dir: PathBuf,
     drain_ms: u64,
+    /// Whether this edge may disappear without notice, as a spot instance does. The edge gets the label
+    /// `tiebeam-temporary = "true"`. A core can't be temporary.
     temporary: bool,
 }
 

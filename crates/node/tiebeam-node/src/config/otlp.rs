@@ -6,14 +6,14 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use tiebeam_http::otlp::hide_secret_url;
 
-/// Traces: which nodes and actors handle a request, and how long each takes.
+/// The export of traces, which show the nodes and actors that handle a request.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct TracesSection {
-    /// Address of a collector that accepts OTLP over HTTP, such as `http://127.0.0.1:4318`. Default none: nothing is
+    /// URL of a collector that accepts OTLP over HTTP, such as `http://127.0.0.1:4318`. Without it, no traces are
     /// recorded.
     pub otlp: String,
-    /// Of the requests that come without a trace, one in this many is recorded. Default 1: all. At most 1,000,000.
+    /// The sampling rate for requests that arrive without a trace: one in this many is recorded. At most 1,000,000.
     pub one_in: u32,
 }
 
@@ -36,9 +36,9 @@ impl fmt::Debug for TracesSection {
 #[serde(default)]
 #[non_exhaustive]
 pub struct OtlpHeadersSection {
-    /// Headers of the requests to `metrics.otlp`: `NAME = "VALUE"`. Default none.
+    /// Headers of the requests to `metrics.otlp`, such as `{ Authorization = "Bearer TOKEN" }`.
     pub metrics: BTreeMap<String, String>,
-    /// Headers of the requests to `traces.otlp`: `NAME = "VALUE"`. Default none.
+    /// Headers of the requests to `traces.otlp`.
     pub traces: BTreeMap<String, String>,
 }
 

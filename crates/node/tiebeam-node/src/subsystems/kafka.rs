@@ -29,42 +29,41 @@ const OUTAGE_GRACE: Duration = Duration::from_secs(1);
 
 const OPEN: ProblemType = ProblemType::warning("kafka_listener_open", "node", Area::Topics);
 
-/// Lets Kafka's clients use the cluster's topics.
+/// Lets Kafka clients use the cluster's topics.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct KafkaSection {
-    /// TCP address for Kafka's clients. Connections are encrypted if there is a certificate.
-    /// Default none: Kafka's clients can't connect.
+    /// TCP address for Kafka clients, such as `0.0.0.0:9092`. Without it, they can't connect.
     pub listen: String,
-    /// Address at which clients reach this node, `HOST:PORT`, if it differs from the one on which it listens. Default
-    /// none.
+    /// The `HOST:PORT` at which Kafka clients reach this node, if it isn't `kafka.listen`.
     pub advertise: String,
-    /// Whether a topic is created when a client first asks for it. Default true.
+    /// Whether a topic is created when a client first asks for it.
     pub create_topics: bool,
-    /// Partitions of a topic that is created without saying how many, from 1 to 1,000. Default 1.
+    /// Partitions of a new topic if the client names no number, from 1 to 1,000.
     pub partitions: u32,
-    /// How long a group of Kafka's clients keeps its offsets without members and commits, at least 1,000. Default
-    /// 604,800,000, which is 7 days.
+    /// How long a consumer group of Kafka clients keeps its offsets without members and commits, at least 1,000.
     pub offsets_retention_ms: u64,
     /// How long a consumer with `group.protocol=consumer` may be silent before it loses its partitions, from 1,000 to
-    /// 1,800,000. Default 45,000.
+    /// 1,800,000.
     pub consumer_session_timeout_ms: u64,
-    /// Pause between the heartbeats of such a consumer, from 100 to half of its session timeout. Default 5,000.
+    /// Time between the heartbeats of such a consumer, from 100 to half of the session timeout.
     pub consumer_heartbeat_interval_ms: u64,
-    /// Whether the node refuses to start if the address is taken. Otherwise it logs a warning. Default true.
+    /// Whether the node refuses to start if `kafka.listen` is taken. With `false`, it starts without that address and
+    /// logs a warning.
     pub required: bool,
-    /// Whether clients need a password or a certificate. `users` and `client_ca` imply it. Default false: everybody who
-    /// reaches the address may use all topics that no ACL denies.
+    /// Whether clients need a password or a certificate. `kafka.users` and `kafka.client_ca` imply it. Otherwise
+    /// everybody who reaches the address may use all topics that no ACL denies.
     pub require_sign_in: bool,
-    /// Users beside those in the cluster, with their passwords: `NAME = "PASSWORD"`. Each may do all that no ACL denies.
-    /// Default none.
+    /// Users in addition to those stored in the cluster, each as `NAME = "PASSWORD"`. They may do everything that no
+    /// ACL denies.
     pub users: BTreeMap<String, String>,
-    /// Certificate that Kafka's clients see, in PEM format, with those between it and the authority that they know. Its
-    /// name is the one at which they connect. Default none: connections are not encrypted.
+    /// PEM file with the certificate for Kafka clients and its intermediates. It must have the name at which clients
+    /// connect. Without it, connections aren't encrypted.
     pub cert: PathBuf,
-    /// Private key of this certificate, in PEM format.
+    /// PEM file with the private key of `kafka.cert`.
     pub key: PathBuf,
-    /// Authorities whose certificates sign clients in, in PEM format. The common name is the user. Default none.
+    /// PEM file with the authorities whose certificates sign clients in. The common name of a certificate is the user.
+    /// This key needs `kafka.cert`.
     pub client_ca: PathBuf,
 }
 

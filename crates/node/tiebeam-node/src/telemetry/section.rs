@@ -1,11 +1,11 @@
 use serde::{Deserialize, Serialize};
 
-/// The section `[log]` of the configuration: how the node writes its log lines.
+/// How the node writes its log. The variable `TIEBEAM_TRACE` sets the filter.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 #[non_exhaustive]
 pub struct LogSection {
-    /// The format of the lines on standard error. Default `text`.
+    /// Format of the lines on standard error: `text` or `json`.
     pub format: LogFormat,
 }
 

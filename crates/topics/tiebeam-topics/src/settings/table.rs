@@ -74,7 +74,7 @@ pub static SETTINGS: &[Setting] = &[
         name: "compression.type",
         values: OneOf(&["producer", "uncompressed", "gzip", "snappy", "lz4", "zstd"]),
         default: "producer",
-        doc: "how batches are stored; `producer`: as they were sent",
+        doc: "how batches are compressed on the disk; `producer` stores them as they were sent",
         apply: |to, value| {
             to.compression = match value {
                 "uncompressed" => Some(Compression::None),
@@ -111,7 +111,8 @@ pub static SETTINGS: &[Setting] = &[
         name: DIRECTORY,
         values: Name,
         default: "",
-        doc: "the entry of `[topics.directories]` under which the cores keep the segments; empty: the data directory",
+        doc: "the entry of `[topics.directories]` under which the cores keep the segments, instead of the data \
+              directory; chosen when the topic is created, and each core with a replica must have it",
         apply: |to, value| to.directory = (!value.is_empty()).then(|| value.to_owned()),
     },
     Setting {
@@ -146,7 +147,7 @@ pub static SETTINGS: &[Setting] = &[
         name: "max.compaction.lag.ms",
         values: Integer(1, LONG_MAX),
         default: "9223372036854775807",
-        doc: "how long a record may wait for its compaction",
+        doc: "how long a record may wait for its compaction, which begins up to 20 s after this time",
         apply: |to, value| to.compaction_lag_max = finite(value),
     },
     Setting {
@@ -244,14 +245,16 @@ pub static SETTINGS: &[Setting] = &[
         name: RETENTION_READERS,
         values: Names,
         default: "",
-        doc: "the groups and queues whose unfinished records outlast `retention.ms`, up to `retention.bytes`; `*`: all",
+        doc: "the groups and queues whose unfinished records outlast `retention.ms`, up to `retention.bytes`; `*` \
+              means all",
         apply: |to, value| to.retention_readers = items(value).map(str::to_owned).collect(),
     },
     Setting {
         name: SEGMENT_BYTES,
         values: Integer(1024, 2048 * MIB),
         default: "134217728",
-        doc: "the size at which a segment gets no further records",
+        doc: "the size at which a segment gets no further records; whatever the value, a segment takes at most half of \
+              its disk's reserve, and never more than 512 MiB",
         apply: |to, value| to.segment_bytes_max = number(value),
     },
     Setting {
@@ -279,7 +282,8 @@ pub static SETTINGS: &[Setting] = &[
         name: STORAGE,
         values: OneOf(&["durable", "memory"]),
         default: "durable",
-        doc: "whether the replicas keep the records on their disks, or only in memory",
+        doc: "whether the replicas keep the records on their disks, or only in memory; chosen when the topic is \
+              created; `memory` needs `retention.bytes`, and `delete` in `cleanup.policy`",
         apply: |to, value| to.storage = if value == "memory" { Storage::Memory } else { Storage::Durable },
     },
     Setting {
@@ -293,7 +297,8 @@ pub static SETTINGS: &[Setting] = &[
         name: WHEN_FULL,
         values: OneOf(&["wrap", "halt"]),
         default: "wrap",
-        doc: "whether a partition at `retention.bytes` deletes its oldest records, or refuses new ones",
+        doc: "whether a partition at `retention.bytes` deletes its oldest records, or refuses new ones; `halt` \
+              needs `retention.bytes`, and `delete` in `cleanup.policy`",
         apply: |to, value| to.when_full = if value == "halt" { WhenFull::Halt } else { WhenFull::Wrap },
     },
 ];
