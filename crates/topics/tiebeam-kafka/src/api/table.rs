@@ -1,4 +1,25 @@
 //! The table of supported requests. Each subject has its part of it, beside the function that answers these requests.
+//!
+//! `docs/reference/kafka.md` has the differences from Kafka that users meet. These smaller ones are deliberate too:
+//!
+//! - `Fetch` doesn't check the client's leader epoch, since any broker serves the partition. The leader epoch is the
+//!   partition's Raft term, and `OffsetForLeaderEpoch` accepts one that is later than the broker knows.
+//! - `Metadata` names the answering broker as the controller, and another broker as the leader if the leader's node is
+//!   no broker. It doesn't list the topics of cluster events and of delayed records.
+//! - `DescribeCluster` lists only brokers that are up. `DescribeTopicPartitions` has no eligible leader replicas.
+//! - `DescribeQuorum` counts applied entries as offsets, and doesn't know the times of fetches.
+//! - `DescribeLogDirs` puts topics in memory into the directory `memory`. Usable bytes leave out the volume's reserve.
+//! - In `AlterConfigs` and `IncrementalAlterConfigs`, a null value selects the default. After a timeout, some of the
+//!   changes to a broker may have been made.
+//! - `ListPartitionReassignments` also lists the moves that the cluster has begun by itself.
+//! - `OffsetCommit` keeps the leader epoch only with a text as metadata. Otherwise clients read -1.
+//! - `OffsetFetch` calls an offset unstable while its partition is unavailable.
+//! - `EndTxn` gets `COORDINATOR_LOAD_IN_PROGRESS` for a second after the coordinator has changed.
+//! - `DescribeProducers` reports -1 as the epoch of the coordinator.
+//! - `DescribeAcls` leaves out the ACLs of keys and definitions, and what roles allow. `DeleteAcls` reports an ACL that
+//!   several filters select for the first one.
+//! - `DescribeUserScramCredentials` leaves out the users in `kafka.users`. A user's newest SCRAM password also works
+//!   with `PLAIN`.
 
 use kafka_protocol::messages::ApiKey;
 
