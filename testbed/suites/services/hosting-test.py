@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""Deploys the examples of docs/guides/hosting.md, then updates them and restarts all nodes under load.
+"""Deploys the examples of docs/guides/services.md, then updates them and restarts all nodes under load.
 
 No request to a service with two instances may fail, and the others must keep their data. Run setup-hosting.sh first.
 

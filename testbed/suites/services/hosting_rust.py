@@ -1,4 +1,4 @@
-"""Deploys the unchanged program of the tutorial, as docs/guides/delivery.md does, and counts the visits of a customer."""
+"""Deploys the unchanged program of the tutorial, as docs/guides/services.md does, and counts the visits of a customer."""
 
 import shutil
 from pathlib import Path

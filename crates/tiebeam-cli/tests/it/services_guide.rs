@@ -20,12 +20,11 @@ fn guide_shows_the_examples_of_the_repository() {
 }
 
 #[test]
-fn hosting_guide_shows_the_files_that_its_suite_deploys() {
+fn guide_shows_the_files_that_the_hosting_suite_deploys() {
     let read = |path: &str| std::fs::read_to_string(format!("{}{path}", env!("CARGO_WORKSPACE_DIR"))).unwrap();
-    let guide = read("docs/guides/hosting.md");
-    for name in ["site.toml", "lab.toml", "redis.toml", "redis.sh", "catalog.toml"] {
+    for name in ["site.toml", "lab.toml", "redis.toml", "redis.sh", "catalog.toml", "shop.toml"] {
         let example = read(&format!("configs/services/{name}"));
-        assert!(guide.contains(&format!("\n{example}```")), "{example}");
+        assert!(GUIDE.contains(&format!("\n{example}```")), "{example}");
     }
 }
 

@@ -84,6 +84,8 @@ impl Provider for SchemaProvider {
     fn apply<'a>(&'a self, call: &'a Call, name: &'a str, spec: &'a Value) -> Outcome<'a, AppliedResource> {
         Box::pin(async move {
             let spec: SchemaSpec = parse(spec)?;
+            // As in Confluent's registry, a version keeps the versions of its imports. So a schema takes the latest
+            // ones only when it is applied with a change of its own.
             let reference =
                 |(name, subject): (&String, &String)| json!({ "name": name, "subject": subject, "version": -1 });
             let references: Vec<Value> = spec.references.iter().map(reference).collect();
