@@ -582,7 +582,4 @@ mod pages {
 
     #[doc = include_str!(concat!(env!("CARGO_WORKSPACE_DIR"), "docs/guides/from-tokio.md"))]
     mod from_tokio {}
-
-    #[doc = include_str!(concat!(env!("CARGO_WORKSPACE_DIR"), "docs/reference/metrics.md"))]
-    mod metrics {}
 }

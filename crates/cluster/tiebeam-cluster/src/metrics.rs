@@ -21,11 +21,15 @@ impl Cluster {
         let has_majority = u32::from(self.quorum_status() == QuorumStatus::Majority);
         let help = "1 if this node reaches a majority of the voters, 0 if it is cut off or has just started.";
         scrape.gauge("tiebeam_cluster_majority", help, has_majority);
-        scrape.gauge("tiebeam_cluster_voters", "Core nodes whose majority decides.", self.voters().nodes.len());
+        scrape.gauge("tiebeam_cluster_voters", "Cores that vote.", self.voters().nodes.len());
         let reached = self.voters_reached().reached.len();
         scrape.gauge("tiebeam_cluster_voters_reached", "Voters that this node reaches, itself included.", reached);
 
-        scrape.gauge("tiebeam_cluster_leases_held", "Leases that this node holds.", node.leases.held());
+        scrape.gauge(
+            "tiebeam_cluster_leases_held",
+            "Leases of singletons and virtual actors that this node holds.",
+            node.leases.held(),
+        );
         let activations = node.virtual_actors.activations().into_iter().map(|(kind, count)| ([kind], count));
         let help = "Virtual actors and singletons that run on this node.";
         scrape.gauges("tiebeam_cluster_virtual_actors", help, ["kind"], activations);

@@ -64,14 +64,14 @@ impl ServiceCallMetrics {
             scrape.counters(name, help, ["service"], rows(value))
         };
 
-        let help = "Calls from this node to instances of a service; a call that tried two instances counts twice.";
+        let help = "Calls from this node to instances of a service. A retry counts again.";
         count("tiebeam_cluster_service_attempts_total", help, |metrics| read(&metrics.attempts));
         let help = "Calls from this node to instances of a service that failed.";
         count("tiebeam_cluster_service_failures_total", help, |metrics| read(&metrics.failures));
 
-        let help = "Calls to a service that were repeated with another instance.";
+        let help = "Retries of calls at another instance of the service.";
         count("tiebeam_cluster_service_retries_total", help, |metrics| read(&metrics.retries));
-        let help = "Repetitions of a call that the retry budget refused.";
+        let help = "Retries that the retry budget prevented.";
         count("tiebeam_cluster_service_retries_refused_total", help, |metrics| read(&metrics.retries_refused));
         let help = "Calls from this node to a service that ended without an answer.";
         count("tiebeam_cluster_service_in_vain_total", help, |metrics| read(&metrics.unanswered));

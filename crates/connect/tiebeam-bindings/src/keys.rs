@@ -24,6 +24,11 @@ use self::expressions::Expressions;
 pub(crate) use self::receipts::Receipts;
 use crate::task::{BoundTask, binding_failed, failed, plain_text};
 
+/// A `putItem` task has replaced a different item. That loses data if the task's binding lacks the sort key.
+///
+/// Gathered data: `tables`; `task`: the idempotency key of the last task.
+const ITEM_REPLACED_EVENT: &str = "cluster.item-replaced";
+
 /// Replaces each `{Key.ATTRIBUTE}` in the key of a binding.
 pub(crate) fn fill(key: &str, attribute: impl Fn(&str) -> Result<String, ItemError>) -> Result<String, ItemError> {
     let mut pieces = key.split("{Key.");
@@ -115,7 +120,7 @@ pub(crate) async fn run(
                 }
                 if is_ambiguous && before.is_some_and(|before| before != *given) {
                     let table = &task.name.name;
-                    let occurrence = Occurrence::new("cluster.item-replaced", "tables", table).in_series(table);
+                    let occurrence = Occurrence::new(ITEM_REPLACED_EVENT, "tables", table).in_series(table);
                     context.aggregator.add(occurrence, json!({ "task": task.call.key }));
                 }
                 return Ok(result(task, "Attributes", returned));

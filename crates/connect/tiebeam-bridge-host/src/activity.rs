@@ -141,20 +141,20 @@ impl Activities {
         };
 
         let mut counters = |name, help, value| scrape.counters(name, help, ["bridge"], each(value));
-        counters("tiebeam_bridge_copied_records_total", "Records that have arrived.", |bridge| Some(bridge.copied));
-        counters("tiebeam_bridge_skipped_records_total", "Duplicates and loops left out.", |bridge| {
+        counters("tiebeam_bridge_copied_records_total", "Records copied on this node.", |bridge| Some(bridge.copied));
+        counters("tiebeam_bridge_skipped_records_total", "Duplicates and looping records left out.", |bridge| {
             Some(bridge.skipped)
         });
-        counters("tiebeam_bridge_dead_letters_total", "Records that can't be copied.", |bridge| {
+        counters("tiebeam_bridge_dead_letters_total", "Records that the bridge can't copy.", |bridge| {
             Some(bridge.dead_letters)
         });
-        counters("tiebeam_bridge_failures_total", "Runs that have failed.", |bridge| Some(bridge.failures));
+        counters("tiebeam_bridge_failures_total", "Failed runs of the bridge.", |bridge| Some(bridge.failures));
 
         let mut gauges = |name, help, value| scrape.gauges(name, help, ["bridge"], each(value));
-        gauges("tiebeam_bridge_up", "1 if the bridge is running.", |bridge| {
+        gauges("tiebeam_bridge_up", "1 if the bridge runs, 0 while it connects or fails.", |bridge| {
             Some((bridge.state == BridgeState::Running).into())
         });
-        gauges("tiebeam_bridge_lag_records", "Records that wait in the bridge's source.", |bridge| bridge.lag);
+        gauges("tiebeam_bridge_lag_records", "Records that wait in the source, while connected.", |bridge| bridge.lag);
     }
 }
 

@@ -11,11 +11,17 @@ use crate::runner::Runner;
 use crate::stored::{self, Runs};
 use crate::{peers, placement, status};
 
+/// A bridge has failed five times in a row.
 const FAILING: ProblemType = ProblemType::critical("bridge_failing", "bridge", Area::Topics);
+/// The node of a bridge doesn't answer, or no ready node has its connector.
 const UNPLACED: ProblemType = ProblemType::critical("bridge_unplaced", "bridge", Area::Topics);
+/// A bridge has failed, and has copied nothing since.
 const RETRYING: ProblemType = ProblemType::warning("bridge_retrying", "bridge", Area::Topics);
+/// The topic that a bridge reads is missing or offline.
 const LAG_UNKNOWN: ProblemType = ProblemType::warning("bridge_lag_unknown", "bridge", Area::Topics);
+/// 10,000 records wait for a bridge.
 const BEHIND: ProblemType = ProblemType::warning("bridge_behind", "bridge", Area::Topics);
+/// A bridge has dead letters that no redrive has handled.
 const DEAD_LETTERS: ProblemType = ProblemType::warning("bridge_dead_letters", "bridge", Area::Topics);
 
 pub(crate) fn bridges(runner: Runner) -> Check {

@@ -57,7 +57,12 @@ impl Graphs {
     pub fn measure(&self, scrape: &mut Scrape) {
         let pools = self.0.all();
         let up = pools.iter().map(|(name, pool)| ([name], u64::from(pool.failure().is_none())));
-        scrape.gauges("tiebeam_graph_up", "1 if the graph database has answered the last call.", ["database"], up);
+        scrape.gauges(
+            "tiebeam_graph_up",
+            "1 if the graph database has answered this node's last call.",
+            ["database"],
+            up,
+        );
         let idle = pools.iter().map(|(name, pool)| ([name], pool.idle_connections()));
         let help = "Open connections to a graph database that no call uses.";
         scrape.gauges("tiebeam_graph_idle_connections", help, ["database"], idle);

@@ -102,7 +102,7 @@ impl Activities {
         counters("tiebeam_router_filtered_records_total", "Records that the route has left out.", |route| {
             route.filtered
         });
-        counters("tiebeam_router_failed_attempts_total", "Attempts that have failed.", |route| route.failed);
+        counters("tiebeam_router_failed_attempts_total", "Failed attempts of the route.", |route| route.failed);
     }
 }
 

@@ -11,9 +11,13 @@ use crate::status::LagError;
 use crate::stored::{self, dead_letter_topic, group, source_topics};
 use crate::{activity, offsets, status};
 
+/// Records of a route wait behind a failure, or the route's source is missing or offline.
 const FAILING: ProblemType = ProblemType::critical("route_failing", "route", Area::Topics);
+/// The source of a paused route is missing or offline.
 const LAG_UNKNOWN: ProblemType = ProblemType::warning("route_lag_unknown", "route", Area::Topics);
+/// 10,000 records wait for a route.
 const BEHIND: ProblemType = ProblemType::warning("route_behind", "route", Area::Topics);
+/// A route has dead letters that no redrive has handled.
 const DEAD_LETTERS: ProblemType = ProblemType::warning("route_dead_letters", "route", Area::Topics);
 
 pub(crate) fn routes(context: Context, topics: Topics) -> Check {

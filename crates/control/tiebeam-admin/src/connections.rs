@@ -63,7 +63,8 @@ const UNACKNOWLEDGED_TIMEOUT: Duration = Duration::from_secs(120);
 /// How long a closing connection has to finish its work.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// For how long a client's bytes are discarded after the last answer, as nginx's `lingering_time`.
+/// For how long a client's bytes are discarded after the last answer, as nginx's `lingering_time`. Then the connection
+/// is reset.
 const LINGER: Duration = Duration::from_secs(30);
 
 /// The number of excess connections that get 503 at the same time. Further ones are closed without an answer.
@@ -147,18 +148,18 @@ impl Connections {
         self.0.responses.measure(scrape);
 
         let open = self.0.limit.count();
-        scrape.gauge("tiebeam_admin_connections", "HTTP connections that are open.", open);
-        scrape.gauge("tiebeam_admin_connections_max", "HTTP connections that may be open at once.", self.0.limit.max());
+        scrape.gauge("tiebeam_admin_connections", "Open HTTP connections.", open);
+        scrape.gauge("tiebeam_admin_connections_max", "Limit of HTTP connections.", self.0.limit.max());
 
         let refused = self.0.refused.load(Ordering::Relaxed);
-        let help = "HTTP connections refused since all others were busy with requests.";
+        let help = "HTTP connections answered with 503 because all others were busy.";
         scrape.counter("tiebeam_admin_refused_connections_total", help, refused);
 
         let failed = self.0.failed_handshakes.load(Ordering::Relaxed);
         scrape.counter("tiebeam_admin_failed_handshakes_total", "TLS handshakes that failed or took too long.", failed);
 
         let left = self.0.tls.iter().map(|tls| tls.certificate().validity().left(tiebeam_world::wall_clock_ms()));
-        let help = "Time until the certificate for HTTPS expires.";
+        let help = "Time until the HTTPS certificate expires; no value without HTTPS.";
         scrape.gauges(
             "tiebeam_admin_certificate_left_seconds",
             help,

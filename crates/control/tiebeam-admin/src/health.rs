@@ -55,5 +55,10 @@ pub(crate) fn measure(health: Option<&ClusterHealth>, scrape: &mut Scrape) {
     let rows = health.into_iter().flat_map(|health| {
         CONDITIONS.map(|(kind, label)| ([label], health.groups.iter().filter(|group| group.is(kind)).count()))
     });
-    scrape.gauges("tiebeam_health_groups", "Raft groups of the whole cluster in a condition.", ["condition"], rows);
+    scrape.gauges(
+        "tiebeam_health_groups",
+        "Raft groups that are `offline`, `under_replicated`, `catching_up` or `single_zone`.",
+        ["condition"],
+        rows,
+    );
 }

@@ -23,7 +23,11 @@ pub(crate) fn scrape(source: &dyn Source, connections: &Connections, health: Opt
 
     let uptime = status.uptime_ms as f64 / 1e3;
     scrape.gauge("tiebeam_node_uptime_seconds", "Time since the node started.", uptime);
-    scrape.gauge("tiebeam_node_incarnation", "Which start of the node this is; grows with each.", status.incarnation);
+    scrape.gauge(
+        "tiebeam_node_incarnation",
+        "Number of this start. Each restart has a higher one.",
+        status.incarnation,
+    );
 
     source.measure(&mut scrape);
     connections.measure(&mut scrape);
@@ -40,20 +44,25 @@ fn groups(scrape: &mut Scrape, status: &NodeStatus) {
     };
 
     let leads = |group: &GroupStatus| u64::from(group.leader == Some(status.id));
-    scrape.gauges("tiebeam_log_leader", "1 if this node leads the group.", ["group"], rows(&leads));
+    scrape.gauges("tiebeam_log_leader", "1 if this node leads the Raft group.", ["group"], rows(&leads));
 
     let knows = |group: &GroupStatus| u64::from(group.leader.is_some());
     scrape.gauges(
         "tiebeam_log_has_leader",
-        "1 if this node reaches the leader and a majority of the group.",
+        "1 if this replica runs, and reaches its leader and a majority of the voters.",
         ["group"],
         rows(&knows),
     );
 
-    scrape.gauges("tiebeam_log_term", "Newest term that the replica knows.", ["group"], rows(&|group| group.term));
-    let applied = "Entries applied by the replica, those before its start included.";
+    scrape.gauges(
+        "tiebeam_log_term",
+        "Raft term, which grows with each election.",
+        ["group"],
+        rows(&|group| group.term),
+    );
+    let applied = "Entries that this replica has applied, including those before its start.";
     scrape.gauges("tiebeam_log_applied_entries", applied, ["group"], rows(&|group| group.applied));
 
     let stopped = |group: &GroupStatus| u64::from(group.stopped.is_some());
-    scrape.gauges("tiebeam_log_stopped", "1 if the replica is stopped for good.", ["group"], rows(&stopped));
+    scrape.gauges("tiebeam_log_stopped", "1 if the replica has stopped permanently.", ["group"], rows(&stopped));
 }

@@ -20,7 +20,7 @@ pub(crate) struct ResponseCounts([AtomicU64; CLASSES.len()]);
 impl ResponseCounts {
     pub(crate) fn measure(&self, scrape: &mut Scrape) {
         let rows = CLASSES.iter().zip(self.0.iter()).map(|(class, count)| ([class], count.load(Ordering::Relaxed)));
-        let help = "Responses of the admin API and the dashboard, except to health checks and scrapes.";
+        let help = "Responses of the API and dashboard, `2xx` to `5xx`, without health checks and scrapes.";
         scrape.counters("tiebeam_admin_responses_total", help, ["status"], rows);
     }
 }

@@ -13,7 +13,7 @@ use std::fmt;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// The number of groups, and of other obstacles, that a [`StopCheck`] names.
+/// The number of groups, and of other obstacles, that a [`StopCheck`] names. The rest are only counted.
 const STOP_GROUPS_MAX: usize = 100;
 
 /// The first reason why a core whose log hangs isn't ready. Other nodes read it from gossip, which works without a
@@ -71,11 +71,13 @@ impl HealthProblem {
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum ProblemKind {
-    /// A group has no leader, so it can be neither read nor written.
+    /// A Raft group has no leader, so it can be neither read nor written. A group with a majority gets 0.3 s to elect
+    /// one.
     Offline,
-    /// A node is down, or can't be reached.
+    /// No node reaches a core, or a permanent edge that hasn't stopped cleanly. `tiebeam cluster dismiss` ends the
+    /// problem for an edge that won't return.
     NodeDown,
-    /// A node is up and isn't ready.
+    /// A node is up but isn't ready, for example because it is cut off or one of its children keeps failing.
     NodeNotReady,
     /// A node has no room for records.
     StorageFull,
@@ -85,15 +87,15 @@ pub enum ProblemKind {
     Damaged,
     /// A replica has stopped until its node is restarted.
     Stopped,
-    /// A deployment has instances that can't be placed, or that fail.
+    /// Instances of a deployment can't be placed, or fail.
     DeploymentDegraded,
-    /// A group has fewer replicas in sync than it should have.
+    /// A Raft group has fewer replicas in sync than it should have.
     UnderReplicated,
-    /// A replica of a group is still receiving its data.
+    /// A replica is still receiving its data.
     CatchingUp,
-    /// All replicas of a group are in one zone, although the cluster has several.
+    /// All replicas of a Raft group are in one zone, although the cluster has several.
     SingleZone,
-    /// A node is up, but didn't report its status in time.
+    /// A node is up, but didn't report in time.
     NodeSilent,
     /// A node's disk is almost full.
     DiskAlmostFull,
@@ -101,11 +103,11 @@ pub enum ProblemKind {
     ResourceLow,
     /// Exactly two cores vote, so the cluster stops if either of them fails.
     TwoVoters,
-    /// The newest backup, or a verification after it, has failed.
+    /// The newest backup, or a verification after it, has failed. The next good backup ends the problem.
     BackupFailed,
-    /// Backups have a schedule, and none has succeeded for two intervals.
+    /// No backup has succeeded for two intervals of the schedule.
     BackupOverdue,
-    /// A consumer group has never committed in a partition that has records.
+    /// A consumer group has been committing for 70 s, but never in a partition whose records have waited that long.
     Unread,
 }
 

@@ -33,7 +33,11 @@ pub struct OffsetRange {
 }
 
 impl LossView {
-    /// The kind of the events that have a loss as their data.
+    /// Records were deleted before a reader had finished them. The correlation id is the topic.
+    ///
+    /// This is the kind of the cluster events that have a loss as their data.
+    ///
+    /// Data: `topic`, `partition`, `kind`, `reader`, `records`; `offsets`: ranges with `first` and `last`.
     pub const EVENT: &'static str = "topic.records-lost";
 
     /// Returns the number of records in all `losses`.

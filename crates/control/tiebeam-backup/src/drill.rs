@@ -17,6 +17,8 @@ pub(crate) const NO_BACKUPS: &str =
 pub(crate) const WHAT_IS_PAUSED: &str =
     "routes, bridges, schedules, deployments, workflows, durable actors, jobs of models and backups are paused";
 
+/// The cluster was restored for a drill, so routes, schedules, deployments, workflows and backups are paused. `tiebeam
+/// backup resume` ends the pause.
 const PAUSED: ProblemType = ProblemType::warning("paused_for_drill", "backup", Area::Backups);
 
 /// The value of the drill's key, as JSON. Needs cluster version 4.

@@ -13,6 +13,11 @@ use tokio::sync::Notify;
 pub use self::series::Occurrence;
 use self::series::SeriesSet;
 
+/// A planned handover of an actor's state has failed.
+///
+/// Gathered data: `actors`: instances of deployments, or `KIND/KEY` of virtual actors; `reason`.
+const ACTOR_STATE_LOST_EVENT: &str = "actor.state-lost";
+
 /// Records the cluster's events that may come in large numbers. Cheap to clone.
 ///
 /// Occurrences of the same kind and series are gathered for 250 ms. A series yields five events in a row, and then one
@@ -44,7 +49,7 @@ impl EventAggregator {
 
     /// Counts an actor whose state hasn't reached its successor in a planned handover.
     pub fn add_lost_state(&self, actor: &str, reason: &str) {
-        let occurrence = Occurrence::new("actor.state-lost", "actors", actor);
+        let occurrence = Occurrence::new(ACTOR_STATE_LOST_EVENT, "actors", actor);
         self.add(occurrence, serde_json::json!({ "reason": reason }));
     }
 

@@ -17,6 +17,7 @@ use crate::context::Context;
 use crate::subsystem::Subsystem;
 use crate::tree::Tree;
 
+/// The record of a declared resource can't be read.
 const UNREADABLE: ProblemType = ProblemType::critical("resource_unreadable", "resource", Area::Resources);
 
 /// How long a good result of the check holds for each resource, since the check reads all records.

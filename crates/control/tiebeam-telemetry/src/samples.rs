@@ -139,7 +139,11 @@ impl Samples {
         scrape.gauge("tiebeam_telemetry_samples_bytes", "Memory that the samples take.", state.store.bytes());
 
         let dropped: usize = metrics.values().map(|metric| metric.dropped).sum();
-        scrape.gauge("tiebeam_telemetry_dropped_series", "Series that have no samples for lack of memory.", dropped);
+        scrape.gauge(
+            "tiebeam_telemetry_dropped_series",
+            "Series without samples, because the node has reached `metrics.bytes_max`.",
+            dropped,
+        );
     }
 }
 

@@ -21,7 +21,9 @@ use crate::instances::Instances;
 use crate::section::ServicesSection;
 use crate::{assignments, outdated_secrets, recovery, reports, successors};
 
+/// An instance has ended three times in a row, each within a minute of its start.
 const CRASH_LOOP: ProblemType = ProblemType::critical("crash_loop", "deployment", Area::Services);
+/// An instance runs with the former value of a secret that was changed or removed.
 const SECRET_OUTDATED: ProblemType = ProblemType::warning("secret_outdated", "deployment", Area::Services);
 
 /// How long a stopping node waits for its disk to take the last output.
@@ -166,12 +168,12 @@ impl Subsystem for Agent {
         }
 
         let host = &self.0.host;
-        let help = "Instances of deployments on this node.";
+        let help = "Instances on this node: `starting`, `healthy`, `unhealthy`, `failed`, `not-upgraded`, `stopping`.";
         scrape.gauges("tiebeam_agent_instances", help, ["deployment", "state"], counts);
 
         let help = "Times that an instance on this node ended by itself or didn't start.";
         scrape.counter("tiebeam_agent_failures_total", help, host.failures.load(Ordering::Relaxed));
-        let help = "Reports that didn't reach the orchestrator.";
+        let help = "Reports of this node that didn't reach the orchestrator.";
         scrape.counter("tiebeam_agent_failed_reports_total", help, host.failed_reports.load(Ordering::Relaxed));
         #[cfg(feature = "wasm")]
         host.modules.measure(scrape);

@@ -17,6 +17,11 @@ use crate::crashes::Crashes;
 use crate::health::PROVEN_HEALTHY_AFTER;
 use crate::host::Host;
 
+/// An instance has ended by itself or didn't start. Its node records it.
+///
+/// Gathered data: `instances`, `deployment`, `version`, `reason`.
+const INSTANCE_FAILED_EVENT: &str = "deployment.instance-failed";
+
 /// The longest reason in a report.
 const REASON_BYTES_MAX: usize = 1024;
 
@@ -244,7 +249,7 @@ impl Instance {
         let running = self.running();
         let name = self.to_string();
         let Assignment { deployment, version, .. } = &running.assignment;
-        let occurrence = Occurrence::new("deployment.instance-failed", "instances", &name).in_series(deployment);
+        let occurrence = Occurrence::new(INSTANCE_FAILED_EVENT, "instances", &name).in_series(deployment);
         let details = serde_json::json!({ "deployment": deployment, "version": version, "reason": reason });
         self.host.context.aggregator.add(occurrence, details);
     }

@@ -82,10 +82,10 @@ impl Modules {
         scrape.gauges("tiebeam_agent_module_actors", "Actors of modules on this node.", ["deployment"], actors);
 
         let crashes = lock(&self.crashes).clone().into_iter().map(|(deployment, count)| ([deployment], count));
-        scrape.counters("tiebeam_agent_module_crashes_total", "Crashes of those actors.", ["deployment"], crashes);
+        scrape.counters("tiebeam_agent_module_crashes_total", "Crashes of module actors.", ["deployment"], crashes);
 
         let mut counter = |name, help, value: &AtomicU64| scrape.counter(name, help, value.load(Ordering::Relaxed));
-        counter("tiebeam_agent_upgraded_actors_total", "Actors that have changed their code.", &self.upgraded_actors);
+        counter("tiebeam_agent_upgraded_actors_total", "Actors that have switched to new code.", &self.upgraded_actors);
         counter("tiebeam_agent_failed_upgrades_total", "Upgrades that instances have given up.", &self.failed_upgrades);
     }
 }

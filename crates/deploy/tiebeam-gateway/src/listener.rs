@@ -45,10 +45,13 @@ use crate::gateway::Gateway;
 /// The protocols to offer by ALPN, the preferred one first.
 pub const PROTOCOLS: &[&str] = &["h2", "http/1.1", "http/1.0"];
 
+/// A node can't open the port of a TCP service.
 const PORT_CLOSED: ProblemType = ProblemType::critical("service_port_closed", "port", Area::Services);
+/// The ingress has refused a client at its connection limit within the last minute.
 const FULL: ProblemType = ProblemType::warning("service_listener_full", "node", Area::Services);
 
-/// How long a stopping listener waits for requests and downloads, before `stop_timeout` begins.
+/// How long a stopping listener waits for requests and downloads, before `stop_timeout` begins. After that timeout they
+/// are cut.
 const ANSWER_WAIT_MAX: Duration = Duration::from_secs(120);
 
 /// How often a stopping listener looks whether its connections have ended.

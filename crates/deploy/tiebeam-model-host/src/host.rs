@@ -115,8 +115,16 @@ impl Subsystem for ModelHost {
         }
         if let Some(local) = &self.server.local {
             let report = server::report(local);
-            scrape.gauge("tiebeam_model_budget_bytes", "The memory that models may reserve.", report.budget_bytes);
-            scrape.gauge("tiebeam_model_reserved_bytes", "The memory that they have reserved.", report.reserved_bytes);
+            scrape.gauge(
+                "tiebeam_model_budget_bytes",
+                "Memory that models may reserve on this node.",
+                report.budget_bytes,
+            );
+            scrape.gauge(
+                "tiebeam_model_reserved_bytes",
+                "Memory that models have reserved on this node.",
+                report.reserved_bytes,
+            );
             local.replicas.measure(scrape);
         }
     }

@@ -45,11 +45,11 @@ pub(crate) fn measure(models: &BTreeMap<String, Arc<ModelMetrics>>, scrape: &mut
     let mut histograms = |name, help, select: fn(&ModelMetrics) -> &Histogram| {
         scrape.histograms(name, help, ["model"], models.iter().map(|(model, metrics)| ([model], select(metrics))));
     };
-    histograms("tiebeam_model_batch_size", "The inputs of a batch.", |model| &model.batch_size);
-    histograms("tiebeam_model_queue_seconds", "The time until a request's first batch began.", |model| {
+    histograms("tiebeam_model_batch_size", "Inputs in a batch.", |model| &model.batch_size);
+    histograms("tiebeam_model_queue_seconds", "Time that requests have waited for the engine.", |model| {
         &model.queue_seconds
     });
-    histograms("tiebeam_model_load_seconds", "The time that a load took, without its download.", |model| {
+    histograms("tiebeam_model_load_seconds", "Time to load the model, without its download.", |model| {
         &model.load_seconds
     });
 
@@ -61,8 +61,10 @@ pub(crate) fn measure(models: &BTreeMap<String, Arc<ModelMetrics>>, scrape: &mut
             models.iter().map(|(model, metrics)| ([model], select(metrics).load(Ordering::Relaxed))),
         );
     };
-    counters("tiebeam_model_evictions_total", "Replicas that were unloaded to make room.", |model| &model.evictions);
-    counters("tiebeam_model_failures_total", "Loads that have failed, and engines that have ended.", |model| {
+    counters("tiebeam_model_evictions_total", "Times that the model was unloaded to make room.", |model| {
+        &model.evictions
+    });
+    counters("tiebeam_model_failures_total", "Failed loads of the model, and engines that have ended.", |model| {
         &model.failures
     });
 }

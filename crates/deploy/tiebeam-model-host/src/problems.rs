@@ -10,8 +10,11 @@ use crate::control::{self, REPLY_TIMEOUT, Reports};
 use crate::stored::{self, MODELS};
 use crate::{catalog, placement};
 
+/// No node that a model's `placement` selects has the memory budget for the model.
 const UNPLACED: ProblemType = ProblemType::critical("model_unplaced", "model", Area::Services);
+/// A model has failed to load, and no replica is ready.
 const FAILED: ProblemType = ProblemType::critical("model_failed", "model", Area::Services);
+/// A model has too few replicas, and is pinned or has failed on a node.
 const DEGRADED: ProblemType = ProblemType::warning("model_degraded", "model", Area::Services);
 
 pub(crate) fn check(context: Context) -> Check {

@@ -341,7 +341,12 @@ impl Replicas {
         scrape.gauges("tiebeam_model_loaded", "1 if this node has loaded the model.", ["model"], loaded);
         let waiting =
             gauges.iter().flat_map(|(model, sums)| [([*model, "fast"], sums[1]), ([*model, "slow"], sums[2])]);
-        scrape.gauges("tiebeam_model_queue_requests", "Requests that wait for the engine.", ["model", "path"], waiting);
+        scrape.gauges(
+            "tiebeam_model_queue_requests",
+            "Requests that wait for the engine, on the `fast` and the `slow` path.",
+            ["model", "path"],
+            waiting,
+        );
         metrics::measure(&table.metrics, scrape);
     }
 }

@@ -62,7 +62,7 @@ impl Workers {
 
     pub(crate) fn measure(&self, scrape: &mut Scrape) {
         let pending = lock(&self.pending).clone().into_iter().map(|(model, jobs)| ([model], jobs));
-        scrape.gauges("tiebeam_model_pending_jobs", "The jobs that have no result yet.", ["model"], pending);
+        scrape.gauges("tiebeam_model_pending_jobs", "Jobs without a result yet, on each core.", ["model"], pending);
     }
 
     /// Keeps a worker for each model that has a topic of jobs. That of a removed model fails them.

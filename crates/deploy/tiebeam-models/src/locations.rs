@@ -150,10 +150,10 @@ impl Locations {
             }
         }
 
-        let help = "Requests to models that came to this node, by how they have ended.";
+        let help = "Requests that came to this node: `answered`, or the code of their error.";
         scrape.counters("tiebeam_model_requests_total", help, ["model", "outcome"], outcomes);
         let seconds = entries.iter().map(|(name, entry)| ([name], &entry.seconds));
-        let help = "The time until the answer began, on the fast path.";
+        let help = "Time until the answer began, on the fast path.";
         scrape.histograms("tiebeam_model_request_seconds", help, ["model"], seconds);
     }
 }

@@ -9,6 +9,31 @@ use tiebeam_deployments::{Assignment, Change, FailedUpdate};
 use tiebeam_events::Event;
 use tiebeam_subsystem::{Context, Occurrence};
 
+/// A new version didn't become healthy.
+///
+/// Data: `deployment`, `version`, `reason`.
+const UPDATE_FAILED_EVENT: &str = "deployment.update-failed";
+
+/// A deployment has reached the state `running`.
+///
+/// Gathered data: `deployments`.
+const RUNNING_EVENT: &str = "deployment.running";
+
+/// A deployment has reached the state `degraded`.
+///
+/// Gathered data: `deployments`.
+const DEGRADED_EVENT: &str = "deployment.degraded";
+
+/// Instances were assigned to a node.
+///
+/// Gathered data: `instances`, `deployment`, `version`, `cause`.
+const ASSIGNED_EVENT: &str = "deployment.assigned";
+
+/// Assignments of instances have ended.
+///
+/// Gathered data: `instances`, `deployment`, `version`.
+const UNASSIGNED_EVENT: &str = "deployment.unassigned";
+
 /// Records a caller's change of the deployment `name`, if it has changed anything.
 pub(crate) fn record_request(context: &Context, call: &Call, kind: &str, name: &str, applied: &AppliedView) {
     if applied.changed {
@@ -19,16 +44,16 @@ pub(crate) fn record_request(context: &Context, call: &Call, kind: &str, name: &
 
 pub(crate) fn record_failed_update(context: &Context, name: &str, FailedUpdate { version, reason }: &FailedUpdate) {
     let data = json!({ "deployment": name, "version": version, "reason": reason });
-    context.events.record_system(Event::new("deployment.update-failed").data(&data));
+    context.events.record_system(Event::new(UPDATE_FAILED_EVENT).data(&data));
 }
 
 /// Records a stored decision of the planner about an instance.
 pub(crate) fn record_placement(context: &Context, change: &Change) {
     let (kind, Assignment { deployment, instance, version, .. }, cause) = match change {
         Change::Assign(assignment) if !assignment.is_waiting => {
-            ("deployment.assigned", assignment, Some(assignment.cause.to_string()))
+            (ASSIGNED_EVENT, assignment, Some(assignment.cause.to_string()))
         }
-        Change::Unassign(assignment) => ("deployment.unassigned", assignment, None),
+        Change::Unassign(assignment) => (UNASSIGNED_EVENT, assignment, None),
         _ => return,
     };
     let instance = format!("{deployment}/{instance}");
@@ -51,8 +76,8 @@ impl StateChanges {
         let before = self.0.as_ref().unwrap_or(&now);
         for (name, state) in now.iter().filter(|(name, state)| before.get(*name) != Some(state)) {
             let kind = match state {
-                DeploymentState::Running => "deployment.running",
-                DeploymentState::Degraded => "deployment.degraded",
+                DeploymentState::Running => RUNNING_EVENT,
+                DeploymentState::Degraded => DEGRADED_EVENT,
                 _ => continue,
             };
             context.aggregator.add(Occurrence::new(kind, "deployments", name), Value::Null);

@@ -21,6 +21,36 @@ use crate::logs::logs;
 use crate::modules;
 use crate::records::not_found;
 
+/// A deployment was created or changed.
+///
+/// Data: `deployment`, `version`, `by`.
+const APPLIED_EVENT: &str = "deployment.applied";
+
+/// A deployment was scaled.
+///
+/// Data: `deployment`, `version`, `by`.
+const SCALED_EVENT: &str = "deployment.scaled";
+
+/// A deployment was restarted.
+///
+/// Data: `deployment`, `version`, `by`.
+const RESTARTED_EVENT: &str = "deployment.restarted";
+
+/// A deployment was rolled back on request.
+///
+/// Data: `deployment`, `version`, `by`.
+const ROLLED_BACK_EVENT: &str = "deployment.rolled-back";
+
+/// Instances were released from the node that has their data.
+///
+/// Data: `deployment`, `version`, `by`.
+const RELEASED_EVENT: &str = "deployment.released";
+
+/// A deployment was deleted.
+///
+/// Data: `deployment`, `version`, `by`.
+const DELETED_EVENT: &str = "deployment.deleted";
+
 pub(crate) fn operations(client: &Client, topics: &Topics) -> Operations {
     Operations::default()
         .with_state(client, list)
@@ -56,7 +86,7 @@ pub(crate) async fn apply(
         topics.find_latest(topic).await.map_err(topic_problem)?;
     }
     let applied = records.apply(&spec, call.caller().name()).await;
-    applied.inspect(|applied| record_request(&client.context, &call, "deployment.applied", &spec.name, applied))
+    applied.inspect(|applied| record_request(&client.context, &call, APPLIED_EVENT, &spec.name, applied))
 }
 
 async fn store_module(client: Client, _: Call, request: StoreModule) -> Result<ModuleView, Problem> {
@@ -83,7 +113,7 @@ async fn spec(client: Client, _: Call, request: GetServiceSpec) -> Result<Servic
 async fn scale(client: Client, call: Call, request: ScaleDeployment) -> Result<AppliedView, Problem> {
     let ScaleDeployment { name, count, .. } = request;
     let applied = client.records()?.scale(&name, count, call.caller().name()).await;
-    applied.inspect(|applied| record_request(&client.context, &call, "deployment.scaled", &name, applied))
+    applied.inspect(|applied| record_request(&client.context, &call, SCALED_EVENT, &name, applied))
 }
 
 async fn roll_back(
@@ -92,12 +122,12 @@ async fn roll_back(
     request: RollBackDeployment,
 ) -> Result<AppliedView, Problem> {
     let applied = client.records()?.roll_back(&request.name, request.version, &archives, call.caller().name()).await;
-    applied.inspect(|applied| record_request(&client.context, &call, "deployment.rolled-back", &request.name, applied))
+    applied.inspect(|applied| record_request(&client.context, &call, ROLLED_BACK_EVENT, &request.name, applied))
 }
 
 async fn restart(client: Client, call: Call, request: RestartDeployment) -> Result<AppliedView, Problem> {
     let applied = client.records()?.restart(&request.name, call.caller().name()).await;
-    applied.inspect(|applied| record_request(&client.context, &call, "deployment.restarted", &request.name, applied))
+    applied.inspect(|applied| record_request(&client.context, &call, RESTARTED_EVENT, &request.name, applied))
 }
 
 async fn release(client: Client, call: Call, request: ReleaseInstances) -> Result<AppliedView, Problem> {
@@ -109,7 +139,7 @@ async fn release(client: Client, call: Call, request: ReleaseInstances) -> Resul
     }
     let applied =
         client.records()?.release(&name, NodeId(node), instance, target.map(NodeId), call.caller().name()).await;
-    applied.inspect(|applied| record_request(&client.context, &call, "deployment.released", &name, applied))
+    applied.inspect(|applied| record_request(&client.context, &call, RELEASED_EVENT, &name, applied))
 }
 
 pub(crate) async fn delete(client: Client, call: Call, request: DeleteDeployment) -> Result<(), Problem> {
@@ -120,7 +150,7 @@ pub(crate) async fn delete(client: Client, call: Call, request: DeleteDeployment
     } else {
         records.delete(&request.name, call.caller().name()).await?
     };
-    record_request(&client.context, &call, "deployment.deleted", &request.name, &applied);
+    record_request(&client.context, &call, DELETED_EVENT, &request.name, &applied);
     Ok(())
 }
 

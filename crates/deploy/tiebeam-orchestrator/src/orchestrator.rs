@@ -92,12 +92,12 @@ impl Subsystem for Orchestrator {
             let rows = deployments.iter().map(|(view, unplaced)| ([&view.name], value(view, *unplaced)));
             scrape.gauges(name, help, ["deployment"], rows);
         };
-        gauges("tiebeam_orchestrator_desired_instances", "Instances that it should have.", |view, _| view.desired);
-        gauges("tiebeam_orchestrator_healthy_instances", "Its healthy instances.", |view, _| view.healthy);
+        gauges("tiebeam_orchestrator_desired_instances", "Desired instances.", |view, _| view.desired);
+        gauges("tiebeam_orchestrator_healthy_instances", "Healthy instances.", |view, _| view.healthy);
         gauges("tiebeam_orchestrator_unplaced_instances", "Instances that no node can run.", |_, unplaced| unplaced);
         gauges(
             "tiebeam_orchestrator_degraded",
-            "1 if an instance is unplaced or fails, or no lag is known.",
+            "1 if an instance is unplaced, unhealthy or failed, or if the lag can't be read.",
             |view, _| u32::from(view.state == DeploymentState::Degraded),
         );
     }

@@ -8,7 +8,9 @@ use tiebeam_subsystem::Check;
 
 use crate::inbox::Inbox;
 
+/// An instance waits for the node that has its volume or data directory, which is down.
 const DATA_UNAVAILABLE: ProblemType = ProblemType::critical("instance_data_unavailable", "deployment", Area::Services);
+/// A deployment has `[expose]` or `[tcp]`, but no running node has an ingress for it.
 const NOT_OFFERED: ProblemType = ProblemType::warning("deployment_not_offered", "deployment", Area::Services);
 
 /// Returns the check, which finds something only on the node that runs the orchestrator.

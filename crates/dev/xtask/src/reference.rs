@@ -3,6 +3,12 @@
 //! Each page has a module with a function `render`, and an entry in `PAGES`. `render` returns the page from its title
 //! on; the comment above the title is added here.
 
+mod declarations;
+mod events;
+mod layout;
+mod metrics;
+mod problems;
+
 use std::path::Path;
 
 use anyhow::Context;
@@ -12,7 +18,23 @@ use crate::{Finding, Tree};
 /// The folder of the pages.
 const FOLDER: &str = "docs/reference";
 
-const PAGES: &[Page] = &[];
+const PAGES: &[Page] = &[
+    Page {
+        name: "metrics",
+        origin: "the help texts of the metrics, and xtask's metrics.md.in",
+        render: metrics::render,
+    },
+    Page {
+        name: "events",
+        origin: "the doc comments of the constants `..._EVENT`, and xtask's events.md.in",
+        render: events::render,
+    },
+    Page {
+        name: "problems",
+        origin: "the doc comments of each `ProblemType`, and xtask's problems.md.in",
+        render: problems::render,
+    },
+];
 
 /// What the pages are generated from.
 #[derive(Clone, Copy, Debug)]

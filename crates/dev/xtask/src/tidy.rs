@@ -15,7 +15,6 @@ mod manifest;
 mod names;
 mod packages;
 mod plainness;
-mod problem_types;
 
 use crate::{Finding, Tree};
 
@@ -36,7 +35,6 @@ pub fn check(tree: &Tree) -> Vec<Finding> {
         links::check,
         examples::check,
         adr::check,
-        problem_types::check,
         indexes::check,
         crate::lint::check_exemptions,
         machine::check,

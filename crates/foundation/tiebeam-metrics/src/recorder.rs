@@ -82,7 +82,11 @@ impl Recorder {
     /// Writes all metrics to `scrape`.
     pub fn measure(&self, scrape: &mut Scrape) {
         let refused = self.refused.load(Ordering::Relaxed);
-        scrape.counter("tiebeam_metrics_refused_total", "Attempts of the program to record a refused metric.", refused);
+        scrape.counter(
+            "tiebeam_metrics_refused_total",
+            "Values of the program's own metrics that weren't recorded.",
+            refused,
+        );
         let table = self.table.read().unwrap_or_else(PoisonError::into_inner);
         for (name, family) in &table.families {
             let Some(kind) = family.values().next().map(Series::kind) else { continue };

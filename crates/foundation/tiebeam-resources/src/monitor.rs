@@ -116,17 +116,22 @@ impl ResourceMonitor {
         let help = "Memory limit of the node's container, or else the memory of its machine.";
         scrape.gauge("tiebeam_resources_memory_limit_bytes", help, capacity.memory_bytes);
 
-        let help = "Cores that the node's container, or else its machine, has used in the last second.";
+        let help = "CPU cores that the node's container, or else its machine, used in the last second.";
         scrape.gauge("tiebeam_resources_cpu_used_cores", help, usage.cpu_millis as f64 / 1e3);
         scrape.gauge(
             "tiebeam_resources_cpu_limit_cores",
-            "Cores that the node may use.",
+            "CPU cores that the node may use.",
             capacity.cpu_millis as f64 / 1e3,
         );
 
         let rows =
             Resource::ALL.map(|resource| ([resource.name().to_owned()], u32::from(alarms.contains_key(&resource))));
-        scrape.gauges("tiebeam_resources_alarm", "1 while a resource is running out.", ["resource"], rows);
+        scrape.gauges(
+            "tiebeam_resources_alarm",
+            "1 while `cpu`, `memory`, `disk` or `files` is running out.",
+            ["resource"],
+            rows,
+        );
 
         let help = "1 while the node refuses new work, because memory or file handles are about to run out.";
         scrape.gauge("tiebeam_resources_overloaded", help, u32::from(state.refusal().is_some()));

@@ -12,9 +12,9 @@ pub(crate) fn measure(scrape: &mut Scrape) {
 
 fn measure_topics(scrape: &mut Scrape) {
     let families = [
-        ("tiebeam_topics_end_offset", "Offset of the next record."),
-        ("tiebeam_topics_duplicate_batches", "Batches that were sent again and not stored again."),
-        ("tiebeam_topics_lag_records", "Records that the consumer has not committed yet."),
+        ("tiebeam_topics_end_offset", "Offset of the next record, on leaders."),
+        ("tiebeam_topics_duplicate_batches", "Batches received again and not stored again."),
+        ("tiebeam_topics_lag_records", "Records after the offset that the consumer has committed."),
         ("tiebeam_health_unread_records", "Records in the partitions in which the consumer has never committed."),
     ];
     let no_rows: [([&str; 0], u64); 0] = [];
@@ -24,13 +24,13 @@ fn measure_topics(scrape: &mut Scrape) {
 }
 
 fn measure_workflows(scrape: &mut Scrape) {
-    let help = "Workflow instances in groups led by this node.";
+    let help = "Instances that are `running`, `completed`, `compensated`, `failed`, `cancelled` or `stuck`.";
     scrape.gauges("tiebeam_workflow_instances", help, ["state"], STATES.map(|state| ([state], 0_u64)));
 
-    let help = "Attempts of steps that were tried again, in groups led by this node.";
+    let help = "Retried attempts of workflow steps.";
     scrape.gauge("tiebeam_workflow_retries", help, 0_u64);
 
-    let help = "Unfinished instances whose journal is more than half full, in groups led by this node.";
+    let help = "Unfinished workflow instances whose journal is more than half full.";
     scrape.gauge("tiebeam_workflow_large_journals", help, 0_u64);
 }
 

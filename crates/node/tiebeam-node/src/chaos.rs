@@ -19,6 +19,23 @@ use tiebeam_subsystem::{Check, SupervisedTask, Tree};
 use crate::handle::Handle;
 use crate::subsystems::format_pid;
 
+/// Chaos mode has killed an actor.
+///
+/// Data: `actor`, `type`.
+const ACTOR_KILLED_EVENT: &str = "chaos.actor-killed";
+
+/// Chaos mode has killed a workflow engine.
+///
+/// Data: `engine`.
+#[cfg(feature = "durable")]
+const ENGINE_KILLED_EVENT: &str = "chaos.engine-killed";
+
+/// Chaos mode has closed a connection to another node.
+///
+/// Data: `peer`.
+const CONNECTION_CLOSED_EVENT: &str = "chaos.connection-closed";
+
+/// Chaos mode is on, and injects faults.
 const ACTIVE: ProblemType = ProblemType::warning("chaos_mode", "cluster", Area::Dashboard);
 
 /// The number of candidate actors for one fault. The next fault considers those that started after them.
@@ -134,7 +151,7 @@ impl Injector {
         });
         let Some((engine, pid)) = choose(running.collect(), random) else { return false };
         tracing::warn!(%engine, "chaos mode kills a workflow engine");
-        self.record("chaos.engine-killed", &json!({ "engine": engine }));
+        self.record(ENGINE_KILLED_EVENT, &json!({ "engine": engine }));
         system.exit(pid, ExitReason::Kill);
         self.faults.engines.fetch_add(1, Ordering::Relaxed);
         true
@@ -147,7 +164,7 @@ impl Injector {
             return false;
         };
         tracing::warn!(node = %peer.node, "chaos mode closed a connection");
-        self.record("chaos.connection-closed", &json!({ "peer": peer.name }));
+        self.record(CONNECTION_CLOSED_EVENT, &json!({ "peer": peer.name }));
         self.faults.connections.fetch_add(1, Ordering::Relaxed);
         true
     }
@@ -166,7 +183,7 @@ impl Injector {
         let supervised = actors.into_iter().filter(|actor| !is_spared(actor) && self.is_below(actor, &supervisors));
         let Some(actor) = choose(supervised.collect(), random) else { return };
         tracing::warn!(pid = %actor.pid, kind = actor.kind, "chaos mode kills an actor");
-        self.record("chaos.actor-killed", &json!({ "actor": format_pid(actor.pid), "type": actor.kind }));
+        self.record(ACTOR_KILLED_EVENT, &json!({ "actor": format_pid(actor.pid), "type": actor.kind }));
         system.exit(actor.pid, ExitReason::Kill);
         self.faults.actors.fetch_add(1, Ordering::Relaxed);
     }

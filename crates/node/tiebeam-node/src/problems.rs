@@ -143,7 +143,12 @@ impl Monitor {
             counts.extend(lock(&self.state).ledger.counts());
         }
         let rows = counts.iter().map(|((kind, severity), count)| ([kind.as_str(), severity.name()], *count));
-        scrape.gauges("tiebeam_problems", "Problems of the whole cluster.", ["kind", "severity"], rows);
+        scrape.gauges(
+            "tiebeam_problems",
+            "Entries in the cluster's list of problems. Each kind has a series from the start.",
+            ["kind", "severity"],
+            rows,
+        );
     }
 
     fn types(&self) -> impl Iterator<Item = &ProblemType> {

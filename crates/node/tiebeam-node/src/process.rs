@@ -21,24 +21,32 @@ const LOG_CACHE_SHARE: u64 = 16;
 /// Writes the metrics of this process, if there is a `/proc`, and those of the disk with its directory.
 pub(crate) fn measure(resources: &ResourceMonitor, scrape: &mut Scrape) {
     if let Some(time) = cpu_time() {
-        scrape.counter("process_cpu_seconds_total", "Time that the process has computed.", time.as_secs_f64());
+        scrape.counter("process_cpu_seconds_total", "CPU time of the process.", time.as_secs_f64());
     }
     if let Some(bytes) = memory_bytes() {
-        scrape.gauge("process_resident_memory_bytes", "Memory that the process has.", bytes);
+        scrape.gauge("process_resident_memory_bytes", "Resident memory of the process.", bytes);
     }
     if let Some(open) = open_files() {
         scrape.gauge("process_open_fds", "Files and sockets that the process has open.", open);
     }
-    scrape.gauge("process_max_fds", "Files and sockets that the process may have open.", open_files_max());
+    scrape.gauge(
+        "process_max_fds",
+        "Limit of open files and sockets. A node raises it to the hard limit.",
+        open_files_max(),
+    );
 
-    let help = "Log lines dropped since they could not be written at once.";
+    let help = "Log lines dropped because standard error was blocked.";
     scrape.counter("tiebeam_node_dropped_log_lines_total", help, telemetry::dropped_lines());
-    let help = "Spans of traces dropped since the collector didn't take them in time.";
+    let help = "Spans of traces dropped because the collector didn't take them in time.";
     scrape.counter("tiebeam_node_dropped_spans_total", help, otlp::dropped_spans());
 
     if let Some(disk) = disk_space(resources) {
         scrape.gauge("tiebeam_storage_disk_bytes", "Size of the disk with the node's directory.", disk.total_bytes);
-        scrape.gauge("tiebeam_storage_disk_free_bytes", "What the node may still write to that disk.", disk.free_bytes);
+        scrape.gauge(
+            "tiebeam_storage_disk_free_bytes",
+            "Bytes that the node may still write to the disk with its directory.",
+            disk.free_bytes,
+        );
     }
 }
 

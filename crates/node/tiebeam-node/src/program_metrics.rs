@@ -17,6 +17,16 @@ pub fn collect_metrics() {
 /// now, so the log says that it may have.
 pub(crate) fn collect_from_now_on() {
     install_late(&INSTALLATION);
+    describe_guards_and_pools();
+}
+
+/// Guards and pools count with the macros of the crate [`metrics`], which take no help text.
+fn describe_guards_and_pools() {
+    metrics::describe_counter!("tiebeam_guard_calls_total", "Calls through a guard: `done`, `failed` or `refused`.");
+    metrics::describe_gauge!("tiebeam_guard_open", "1 while the guard's circuit breaker is open.");
+    metrics::describe_gauge!("tiebeam_pool_workers", "Workers of a pool.");
+    metrics::describe_gauge!("tiebeam_pool_free", "Idle workers of a pool.");
+    metrics::describe_gauge!("tiebeam_pool_waiting", "Callers that wait for a worker of a pool.");
 }
 
 fn install_late(installation: &Once) {

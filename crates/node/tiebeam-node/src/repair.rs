@@ -24,6 +24,11 @@ use crate::error::StartError;
 use crate::log_files::{self, LogFiles, Opened};
 use crate::subsystems::whole_replicas::{self, Obstacle};
 
+/// The core has set its damaged or outdated data aside, and copies it from the other cores.
+///
+/// Data: `damage`; `set_aside`: the folder that has the old data.
+const NODE_REPAIRED_EVENT: &str = "node.repaired";
+
 const EARLY_COPY: &str = "disk is a copy from before the other cores joined";
 const GIVE_UP: &str = "; hint: put the newer disk back, or give up what only this core had with tiebeam storage repair";
 
@@ -36,7 +41,7 @@ pub(crate) struct Repair {
 impl Repair {
     pub(crate) fn event(&self) -> Event {
         let data = json!({ "damage": self.damage, "set_aside": self.set_aside.display().to_string() });
-        Event::new("node.repaired").data(&data)
+        Event::new(NODE_REPAIRED_EVENT).data(&data)
     }
 }
 

@@ -31,7 +31,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, TryAcquireError, oneshot, wat
 pub use self::error::{CancelTaskError, SpawnTaskError};
 use self::running::Running;
 
-/// The length of the longest name of a task, in bytes.
+/// The length of the longest name of a task, in bytes. A longer one is refused.
 pub const NAME_BYTES_MAX: usize = 256;
 
 /// How long a start waits for a supervisor that is being restarted.
@@ -206,7 +206,7 @@ impl Tasks {
     }
 
     pub(crate) fn measure(&self, scrape: &mut Scrape) {
-        scrape.gauge("tiebeam_node_tasks_max", "Background tasks that may run at once.", self.limits.tasks_max);
+        scrape.gauge("tiebeam_node_tasks_max", "Limit of supervised tasks.", self.limits.tasks_max);
         self.running.measure(scrape);
     }
 

@@ -94,13 +94,15 @@ impl Caches {
         let rows = |figure: fn(&CacheUsage) -> u64| all.iter().map(move |(name, usage)| ([name], figure(usage)));
         let mut gauge = |name, help, figure| scrape.gauges(name, help, ["cache"], rows(figure));
         gauge("tiebeam_cache_entries", "Entries in a cache.", |usage| usage.entries);
-        gauge("tiebeam_cache_bytes", "Bytes that the entries of a cache count.", |usage| usage.bytes);
+        gauge("tiebeam_cache_bytes", "Size of the entries in a cache.", |usage| usage.bytes);
         gauge("tiebeam_cache_limit_bytes", "The byte limit of a cache.", |usage| usage.bytes_max);
         let mut counter = |name, help, figure| scrape.counters(name, help, ["cache"], rows(figure));
         counter("tiebeam_cache_hits_total", "Reads that found their entry.", |usage| usage.hits);
         counter("tiebeam_cache_misses_total", "Reads that didn't find their entry.", |usage| usage.misses);
         counter("tiebeam_cache_loads_total", "Loads that were started.", |usage| usage.loads);
         counter("tiebeam_cache_load_failures_total", "Loads that returned an error.", |usage| usage.load_failures);
-        counter("tiebeam_cache_invalidations_total", "Invalidations that were applied.", |usage| usage.invalidations);
+        counter("tiebeam_cache_invalidations_total", "Invalidations applied, from any node.", |usage| {
+            usage.invalidations
+        });
     }
 }

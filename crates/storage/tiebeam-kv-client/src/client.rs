@@ -156,7 +156,7 @@ impl Kv {
     /// Writes the metrics of this handle and its clones.
     #[doc(hidden)]
     pub fn measure(&self, scrape: &mut Scrape) {
-        scrape.gauge("tiebeam_kv_watches", "Watches that follow the shared change feed.", self.feed.subscriber_count());
+        scrape.gauge("tiebeam_kv_watches", "Watches on this node that are up to date.", self.feed.subscriber_count());
         if let Some(settings) = &self.live_settings {
             settings.measure(scrape);
         }

@@ -302,14 +302,14 @@ impl KvState {
 
     /// Writes the metrics of this replica.
     pub fn measure(&self, scrape: &mut Scrape) {
-        scrape.gauge("tiebeam_kv_keys", "Keys.", self.keys.len());
+        scrape.gauge("tiebeam_kv_keys", "Keys in this core's replica.", self.keys.len());
         scrape.gauge(
             "tiebeam_kv_bytes",
             "Size of all keys and values, with 100 bytes of overhead for each key.",
             self.bytes,
         );
         scrape.gauge("tiebeam_kv_revision", "Revision of the last change.", self.revision.0);
-        scrape.gauge("tiebeam_kv_leases", "Leases that have not ended.", self.leases.count());
+        scrape.gauge("tiebeam_kv_leases", "Current leases of keys.", self.leases.count());
     }
 
     pub(crate) const fn leases(&self) -> &Leases {

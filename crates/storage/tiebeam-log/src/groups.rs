@@ -339,7 +339,7 @@ impl Groups {
         self.inner.wal.measure(scrape);
         self.inner.recovery.measure(scrape);
         self.measure_health(scrape);
-        let help = "How long it took until an entry was committed and applied where this node leads.";
+        let help = "Time until an entry was committed and applied, on leaders.";
         scrape.histogram("tiebeam_log_commit_seconds", help, &self.inner.committed);
 
         let replicas = self.inner.replicas();
@@ -347,8 +347,7 @@ impl Groups {
         let (hibernating, quiesced): (Vec<_>, Vec<_>) = quiesced.partition(|replica| replica.is_hibernating());
         let active = replicas.len() - hibernating.len() - quiesced.len();
         let states = [("active", active), ("quiesced", quiesced.len()), ("hibernating", hibernating.len())];
-        let help =
-            "Replicas on this node. Quiesced ones have no timers; hibernating ones have also freed their memory.";
+        let help = "Replicas on this node: `active`, `quiesced` (no timers) or `hibernating` (memory freed too).";
         scrape.gauges("tiebeam_log_replicas", help, ["state"], states.map(|(state, count)| ([state], count as u64)));
     }
 

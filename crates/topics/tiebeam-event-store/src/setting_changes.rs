@@ -21,6 +21,11 @@ use crate::appender::{AppendError, RETRY_PAUSE, batches};
 use crate::events::Events;
 use crate::topics::Source;
 
+/// A setting was set, removed or rolled back.
+///
+/// Data: `path`, `version`, `revision`, `by`, `removed`; `of` if the setting applies to one node.
+const SETTING_CHANGED_EVENT: &str = "setting.changed";
+
 const PROGRESS_KEY: &str = "tiebeam/settings/events";
 const PRODUCER: &str = "tiebeam.settings";
 
@@ -135,7 +140,7 @@ fn event(revision: Revision, setting: &Setting) -> Event {
     if setting.value.is_none() {
         data["removed"] = json!(true);
     }
-    Event::new("setting.changed").correlation(path).at_ms(setting.at_ms).data(&data)
+    Event::new(SETTING_CHANGED_EVENT).correlation(path).at_ms(setting.at_ms).data(&data)
 }
 
 #[cfg(test)]

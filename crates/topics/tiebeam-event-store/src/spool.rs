@@ -16,10 +16,19 @@ use tokio::sync::Notify;
 use self::file::{FRAME_BYTES, Frame, SpoolFile};
 use crate::topics::Source;
 
+/// The node has dropped events: its buffer or spool file was full, the file was damaged, or the node stopped before the
+/// events of its programs were stored.
+///
+/// Damage at the beginning or the end of the file counts as one event, since the node can't tell how many it has lost
+/// there.
+///
+/// Data: `source`: `cluster` or `user`; `count`.
+const EVENTS_DROPPED_EVENT: &str = "events.dropped";
+
 /// The most bytes that wait in the spool. A full spool drops new events.
 const SPOOL_BYTES_MAX: usize = 8 * 1024 * 1024;
 
-/// The part of the spool that only audit entries may use.
+/// The part of the spool that only audit entries may use. So other events are dropped first.
 const AUDIT_RESERVE_BYTES: usize = 2 * 1024 * 1024;
 
 /// The file is replaced when it is this much larger than the waiting events.
@@ -289,7 +298,7 @@ pub(crate) fn report_drops(source: Source, count: u64) -> Event {
 }
 
 fn dropped(source: Source, count: u64) -> Event {
-    Event::new("events.dropped").data(&serde_json::json!({ "source": source.name(), "count": count }))
+    Event::new(EVENTS_DROPPED_EVENT).data(&serde_json::json!({ "source": source.name(), "count": count }))
 }
 
 #[cfg(test)]

@@ -43,23 +43,23 @@ impl Counters {
     pub(crate) fn measure(&self, scrape: &mut Scrape) {
         let requests: Vec<(String, u64)> = lock(&self.requests).values().cloned().collect();
         let rows = requests.into_iter().map(|(kind, count)| ([kind], count));
-        scrape.counters("tiebeam_kafka_requests_total", "Requests of Kafka's clients.", ["request"], rows);
+        scrape.counters("tiebeam_kafka_requests_total", "Requests of Kafka clients.", ["request"], rows);
 
         let mut counter = |name: &str, help: &str, counter: &AtomicU64| {
             scrape.counter(name, help, counter.load(Ordering::Relaxed));
         };
-        let help = "Records from Kafka's clients that are kept.";
+        let help = "Records from Kafka clients that were stored.";
         counter("tiebeam_kafka_produced_records_total", help, &self.produced_records);
-        let help = "Size of the records from Kafka's clients as they are stored.";
+        let help = "Stored size of the records from Kafka clients.";
         counter("tiebeam_kafka_produced_bytes_total", help, &self.produced_bytes);
-        let help = "Size of the records that Kafka's clients fetched.";
+        let help = "Size of the records that Kafka clients fetched.";
         counter("tiebeam_kafka_fetched_bytes_total", help, &self.fetched_bytes);
-        let help = "Batches from Kafka's clients that were refused.";
+        let help = "Refused batches of records. The log says why.";
         counter("tiebeam_kafka_refused_batches_total", help, &self.refused_batches);
-        let help = "Connections closed since their requests could not be served, or since there were too many.";
+        let help = "Connections that this node has closed. The log says why.";
         counter("tiebeam_kafka_refused_connections_total", help, &self.refused_connections);
 
-        let help = "Time for which connections of Kafka's clients were paused by their quotas.";
+        let help = "Time for which quotas have paused connections of Kafka clients.";
         let seconds = self.throttled_ms.load(Ordering::Relaxed) as f64 / 1e3;
         scrape.counter("tiebeam_kafka_throttled_seconds_total", help, seconds);
     }

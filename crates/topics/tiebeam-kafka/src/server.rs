@@ -191,12 +191,12 @@ impl Server {
     /// Writes the metrics of the listener.
     pub fn measure(&self, scrape: &mut Scrape) {
         let connections = self.connections.count();
-        scrape.gauge("tiebeam_kafka_connections", "Connections of Kafka's clients that are open.", connections);
+        scrape.gauge("tiebeam_kafka_connections", "Open connections of Kafka clients.", connections);
         let groups = self.broker.coordinator.list(|_| ()).len();
-        let help = "Groups of Kafka's clients with members, whose coordinator this node is.";
+        let help = "Consumer groups with members that this node coordinates.";
         scrape.gauge("tiebeam_kafka_groups", help, groups);
         let memory = self.broker.request_memory.used() + self.broker.fetch_memory.used();
-        scrape.gauge("tiebeam_kafka_memory_bytes", "Memory that requests of Kafka's clients take.", memory);
+        scrape.gauge("tiebeam_kafka_memory_bytes", "Memory that requests of Kafka clients take.", memory);
         self.broker.counters.measure(scrape);
     }
 }

@@ -28,13 +28,13 @@ impl FlowMetrics {
     pub(crate) fn measure(&self, scrape: &mut Scrape) {
         let flows = lock(&self.0);
         let late = flows.iter().map(|(flow, counters)| ([flow], counters.late.load(Ordering::Relaxed)));
-        let help = "Events of a flow from topic to topic that came after their window had closed.";
+        let help = "Late events of a `TopicFlow`. Those that it reads again after a failure count again.";
         scrape.counters("tiebeam_pipeline_flow_late_total", help, ["flow"], late);
         let letters = flows.iter().map(|(flow, counters)| ([flow], counters.dead_letters.load(Ordering::Relaxed)));
-        let help = "Refused results of a flow from topic to topic, and records that made its functions panic.";
+        let help = "Results of a `TopicFlow` that their topic refused, and records that made it panic.";
         scrape.counters("tiebeam_pipeline_flow_dead_letters_total", help, ["flow"], letters);
         let latency = flows.iter().map(|(flow, counters)| ([flow], &counters.latency));
-        let help = "Time from a record's timestamp until a flow has written its results; sampled.";
+        let help = "Time from a record's timestamp until a `TopicFlow` has written its results; sampled.";
         scrape.histograms("tiebeam_pipeline_flow_latency_seconds", help, ["flow"], latency);
     }
 }

@@ -73,7 +73,7 @@ pub(crate) fn measure(led: impl Iterator<Item = HostedPartition>, scrape: &mut S
             rows.push((labels, records));
         }
     }
-    let help = "Records that were deleted before the reader had finished them.";
+    let help = "Records that were deleted before the reader had finished them, on leaders.";
     scrape.counters("tiebeam_topics_lost_records_total", help, ["topic", "partition", "kind", "reader"], rows);
 }
 

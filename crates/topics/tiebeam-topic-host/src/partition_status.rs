@@ -24,10 +24,10 @@ pub(crate) fn measure(led: impl Iterator<Item = HostedPartition>, scrape: &mut S
     let labels = |status: &PartitionStatus| [status.topic.clone(), status.partition.to_string()];
 
     let rows = statuses.iter().map(|status| (labels(status), status.end_offset));
-    scrape.gauges("tiebeam_topics_end_offset", "Offset of the next record.", ["topic", "partition"], rows);
+    scrape.gauges("tiebeam_topics_end_offset", "Offset of the next record, on leaders.", ["topic", "partition"], rows);
 
     let rows = statuses.iter().map(|status| (labels(status), status.duplicates));
-    let help = "Batches that were sent again and not stored again.";
+    let help = "Batches received again and not stored again.";
     scrape.gauges("tiebeam_topics_duplicate_batches", help, ["topic", "partition"], rows);
 
     let mut rows = Vec::new();
@@ -37,6 +37,6 @@ pub(crate) fn measure(led: impl Iterator<Item = HostedPartition>, scrape: &mut S
             rows.push(([topic, partition, consumer.name.clone()], status.end_offset.saturating_sub(consumer.offset)));
         }
     }
-    let help = "Records that the consumer has not committed yet.";
+    let help = "Records after the offset that the consumer has committed.";
     scrape.gauges("tiebeam_topics_lag_records", help, ["topic", "partition", "consumer"], rows);
 }

@@ -138,7 +138,7 @@ impl OldestJobs {
             [("ready", ready), ("leased", leased), ("delayed", delayed), ("failed", failed), ("dead", dead_letters)]
                 .map(|(state, count)| ([topic.clone(), queue.clone(), state.to_owned()], count))
         });
-        let help = "Jobs of the queue in the partitions that this node leads.";
+        let help = "Jobs in partitions led by this node: `ready`, `leased`, `delayed`, `failed` or `dead`.";
         scrape.gauges("tiebeam_topics_queue_jobs", help, ["topic", "queue", "state"], rows);
 
         let rows = queues.iter().map(|(labels, (_, age_ms))| (labels.clone(), *age_ms as f64 / 1_000.0));

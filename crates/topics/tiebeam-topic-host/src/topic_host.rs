@@ -206,19 +206,18 @@ impl Subsystem for TopicHost {
             let labels = [partition.name.topic.to_string(), partition.name.partition.to_string()];
             (labels, partition.group.read(|state| state.extent().bytes))
         });
-        let help = "Size of the records that the partition keeps, on each of its replicas.";
+        let help = "Size of the records that each replica of the partition keeps, on leaders.";
         scrape.gauges("tiebeam_topics_stored_bytes", help, ["topic", "partition"], rows);
 
         let rows = self.led().map(|partition| {
             let labels = [partition.name.topic.to_string(), partition.name.partition.to_string()];
             (labels, partition.group.read(|state| state.end().since(state.stable_end())))
         });
-        let help = "Records that readers wait for, because they follow the first one of an open transaction.";
+        let help = "Records that readers wait for because of an open transaction, on leaders.";
         scrape.gauges("tiebeam_topics_unstable_records", help, ["topic", "partition"], rows);
 
         let halted = self.led().filter(|partition| partition.group.read(Partition::is_halted)).count();
-        let help =
-            "Partitions that this node leads, and that refuse records because they have reached their size limit.";
+        let help = "Partitions led by this node that refuse records at their size limit (`when.full=halt`).";
         scrape.gauge("tiebeam_topics_halted_partitions", help, halted);
 
         let held = self.fetch.groups();

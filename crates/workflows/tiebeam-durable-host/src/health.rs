@@ -8,9 +8,14 @@ use tiebeam_subsystem::CheckError;
 use tiebeam_wire::NodeId;
 use tiebeam_workflow::CodeHosts;
 
+/// Durable actors have dead letters.
 const DEAD_LETTERS: ProblemType = ProblemType::warning("durable_dead_letters", "durable_kind", Area::Workflows);
+/// Durable actors have messages or timers, and no node has their code. A node that restarts gets 20 s.
 const WITHOUT_CODE: ProblemType = ProblemType::critical("durable_without_code", "durable_kind", Area::Workflows);
+/// Durable actors have stored state, but no node has their code, for example after their type was renamed without a
+/// `kind`. A node that restarts gets 20 s.
 const ORPHANED: ProblemType = ProblemType::warning("durable_orphaned", "durable_kind", Area::Workflows);
+/// Effects of durable actors couldn't be sent for 20 s.
 const OUTBOX_BLOCKED: ProblemType = ProblemType::critical("durable_outbox_blocked", "outbox", Area::Workflows);
 
 pub(crate) const TYPES: &[ProblemType] = &[DEAD_LETTERS, WITHOUT_CODE, ORPHANED, OUTBOX_BLOCKED];

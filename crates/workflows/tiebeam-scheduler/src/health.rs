@@ -15,7 +15,9 @@ use crate::store::{self, RECORDS, StoredSchedule};
 use crate::timetable::Timetable;
 use crate::view;
 
+/// A run of a schedule is overdue, or the last run couldn't start.
 const FAILING: ProblemType = ProblemType::critical("schedule_failing", "schedule", Area::Workflows);
+/// An unfinished run has made a schedule skip at least three runs, over at least a minute.
 const SKIPPING: ProblemType = ProblemType::warning("schedule_skipping", "schedule", Area::Workflows);
 
 /// The number of successive runs that a schedule skips before it is reported.

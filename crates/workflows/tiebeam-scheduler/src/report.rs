@@ -10,6 +10,21 @@ use tiebeam_metrics::Scrape;
 use tiebeam_subsystem::{Context, EventAggregator, Occurrence};
 use tiebeam_world::lock;
 
+/// A run has started its workflow.
+///
+/// Gathered data: `schedules`, `instance`.
+const RUN_STARTED_EVENT: &str = "schedule.run-started";
+
+/// A policy or a pause has left out one run, or several at once.
+///
+/// Gathered data: `schedules`, `instance`, `reason`; `runs`: their number.
+const RUN_SKIPPED_EVENT: &str = "schedule.run-skipped";
+
+/// The start of a run was refused.
+///
+/// Gathered data: `schedules`, `instance`, `reason`, `runs`.
+const RUN_FAILED_EVENT: &str = "schedule.run-failed";
+
 const OUTCOMES: [RunOutcome; 3] = [RunOutcome::Started, RunOutcome::Skipped, RunOutcome::Failed];
 
 /// Reports the changes that this node has stored. Cheap to clone.
@@ -41,9 +56,9 @@ impl Reporter {
     /// Records an outcome. Only the node with the scheduler counts it, since no other one notices deletions.
     pub(crate) fn outcome(&self, schedule: &str, run: &ScheduleRun) {
         let (kind, column) = match run.outcome {
-            RunOutcome::Started => ("schedule.run-started", 0),
-            RunOutcome::Skipped => ("schedule.run-skipped", 1),
-            _ => ("schedule.run-failed", 2),
+            RunOutcome::Started => (RUN_STARTED_EVENT, 0),
+            RunOutcome::Skipped => (RUN_SKIPPED_EVENT, 1),
+            _ => (RUN_FAILED_EVENT, 2),
         };
         let mut details = json!({ "instance": run.id });
         if let Some(reason) = &run.reason {
@@ -86,12 +101,12 @@ impl Reporter {
         let figures = lock(&self.figures);
         let help = "1 on the core that runs the schedules, while there are any.";
         scrape.gauge("tiebeam_scheduler_active", help, u32::from(figures.lag_ms.is_some()));
-        let help = "For how long the scheduler has had work on a schedule that it hasn't done.";
+        let help = "Age of the oldest work on a schedule that this core hasn't done yet.";
         scrape.gauge("tiebeam_scheduler_lag_seconds", help, figures.lag_ms.unwrap_or(0) / 1_000);
         let rows = figures.runs.iter().flat_map(|(schedule, counts)| {
             OUTCOMES.iter().zip(counts).map(|(outcome, count)| ([schedule.clone(), outcome.to_string()], *count))
         });
-        let help = "Runs that were started, were skipped, or failed to start.";
+        let help = "Runs that this core has `started` or `skipped`, or that `failed` to start.";
         scrape.counters("tiebeam_scheduler_runs_total", help, ["schedule", "outcome"], rows);
     }
 }

@@ -19,7 +19,27 @@ use crate::store::{self, SCHEDULES, StoredSchedule};
 use crate::timetable::Timetable;
 use crate::{alias, cron, round, view};
 
-/// The number of schedules in one page of a list.
+/// A schedule was created or changed.
+///
+/// Data: `schedule`, `by`.
+const APPLIED_EVENT: &str = "schedule.applied";
+
+/// A schedule was paused.
+///
+/// Data: `schedule`, `by`.
+const PAUSED_EVENT: &str = "schedule.paused";
+
+/// A schedule was resumed.
+///
+/// Data: `schedule`, `by`.
+const RESUMED_EVENT: &str = "schedule.resumed";
+
+/// A schedule was deleted.
+///
+/// Data: `schedule`, `by`.
+const DELETED_EVENT: &str = "schedule.deleted";
+
+/// The number of schedules in one page of a list. A higher number is refused.
 const PAGE_MAX: u32 = 1_000;
 
 /// How long a change waits for the cluster's version.
@@ -182,7 +202,7 @@ impl Schedules {
     pub fn delete<'a>(&'a self, name: &'a str) -> Outcome<'a, ()> {
         Box::pin(async move {
             self.store().delete(name).await?;
-            self.reporter.changed("schedule.deleted", name, &self.by);
+            self.reporter.changed(DELETED_EVENT, name, &self.by);
             Ok(())
         })
     }
@@ -293,7 +313,7 @@ impl Schedules {
             if !self.commit(&mut schedule, &entry, Some(Author::new(&self.by, now_ms))).await? {
                 return Ok(None);
             }
-            self.reporter.changed("schedule.applied", &spec.name, &self.by);
+            self.reporter.changed(APPLIED_EVENT, &spec.name, &self.by);
         }
         applied.schedule = view::details(schedule, now_ms);
         Ok(Some(applied))
@@ -312,7 +332,7 @@ impl Schedules {
             if !self.commit(&mut schedule, &entry, Some(Author::new(&self.by, now_ms))).await? {
                 return Ok(None);
             }
-            self.reporter.changed(if note.is_some() { "schedule.paused" } else { "schedule.resumed" }, name, &self.by);
+            self.reporter.changed(if note.is_some() { PAUSED_EVENT } else { RESUMED_EVENT }, name, &self.by);
         }
         Ok(Some(view::details(schedule, now_ms)))
     }

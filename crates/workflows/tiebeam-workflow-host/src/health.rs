@@ -11,10 +11,16 @@ use tiebeam_workflow::{
     CodeHosts, DeadLetters, Dispatcher, FailingCompensation, Partition, Status, TaskBacklog, WaitReason, Workflows,
 };
 
+/// Instances are stuck or have failed, and nobody has retried or resolved them.
 const FAILED: ProblemType = ProblemType::warning("workflows_failed", "definition", Area::Workflows);
+/// A compensation has failed three times. In a Rust workflow, it has failed eight times or hasn't succeeded for a
+/// minute.
 const COMPENSATION_FAILING: ProblemType = ProblemType::warning("compensation_failing", "definition", Area::Workflows);
+/// Tasks have waited for a minute in which no worker took one.
 const UNATTENDED: ProblemType = ProblemType::warning("activity_unattended", "activity", Area::Workflows);
+/// Instances are due, and no node has their code. A node that restarts gets 20 s.
 const WITHOUT_CODE: ProblemType = ProblemType::critical("workflows_without_code", "definition", Area::Workflows);
+/// Queued instances have waited for their `concurrency` limit for 100 s, and none of them has started.
 const WITHOUT_PLACE: ProblemType = ProblemType::warning("workflows_without_place", "definition", Area::Workflows);
 
 pub(crate) const TYPES: &[ProblemType] = &[FAILED, COMPENSATION_FAILING, UNATTENDED, WITHOUT_CODE, WITHOUT_PLACE];
@@ -78,7 +84,7 @@ pub(crate) async fn stop_obstacles(
 
 pub(crate) fn measure(partitions: &[Group<Partition>], scrape: &mut Scrape) {
     let backlogs = task_backlogs(partitions);
-    let help = "Tasks that wait for a worker, in the groups that this node leads.";
+    let help = "Workflow tasks that wait for a worker.";
     let counts = backlogs.iter().map(|(activity, tasks)| ([activity.as_str()], tasks.count));
     scrape.gauges("tiebeam_workflow_waiting_tasks", help, ["activity"], counts);
 }

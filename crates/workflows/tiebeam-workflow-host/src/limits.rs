@@ -41,7 +41,7 @@ pub(crate) fn measure(dispatcher: &Dispatcher, scrape: &mut Scrape) {
     let backlogs = dispatcher.backlogs();
     scrape.gauges(
         "tiebeam_workflow_backlog_instances",
-        "Instances that are due and don't run, in the groups that this node leads.",
+        "Instances that are due and don't run, for lack of `capacity` or `code`, or at a `limit`.",
         ["definition", "reason"],
         backlogs.iter().map(|((definition, reason), count)| ([definition.as_str(), reason.as_str()], *count)),
     );
@@ -49,7 +49,7 @@ pub(crate) fn measure(dispatcher: &Dispatcher, scrape: &mut Scrape) {
     let requests = endpoints.iter().flat_map(|(endpoint, load)| {
         [([endpoint.as_str(), "running"], load.running), ([endpoint.as_str(), "waiting"], load.waiting)]
     });
-    let help = "Requests of tasks that are open, or wait for a limit.";
+    let help = "This node's requests of tasks that are `running`, or `waiting` for a limit.";
     scrape.gauges("tiebeam_workflow_endpoint_requests", help, ["endpoint", "state"], requests);
     let help = "Requests that were given up while they waited for a limit.";
     scrape.counter("tiebeam_workflow_unsent_requests_total", help, dispatcher.unsent_requests());

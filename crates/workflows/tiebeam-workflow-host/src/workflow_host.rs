@@ -214,7 +214,7 @@ impl Subsystem for WorkflowHost {
         let unread: Vec<_> = led.iter().map(|group| group.read(Partition::unread_counts)).collect();
         let finished: u64 = unread.iter().map(|counts| counts.finished).sum();
         let dropped: u64 = unread.iter().map(|counts| counts.dropped).sum();
-        let help = "Signals that were accepted and never read, in the groups that this node leads.";
+        let help = "Signals never read: their instance has `finished`, or its code has `dropped` them.";
         let reasons = [(["finished"], finished), (["dropped"], dropped)];
         scrape.gauges("tiebeam_workflow_unread_signals", help, ["reason"], reasons);
     }
@@ -356,12 +356,17 @@ fn measure_instances(led: &[Group<Partition>], scrape: &mut Scrape) {
         (["cancelled"], counts.cancelled),
         (["stuck"], counts.stuck),
     ];
-    scrape.gauges("tiebeam_workflow_instances", "Workflow instances in groups led by this node.", ["state"], rows);
+    scrape.gauges(
+        "tiebeam_workflow_instances",
+        "Instances that are `running`, `completed`, `compensated`, `failed`, `cancelled` or `stuck`.",
+        ["state"],
+        rows,
+    );
 
-    let help = "Attempts of steps that were tried again, in groups led by this node.";
+    let help = "Retried attempts of workflow steps.";
     scrape.gauge("tiebeam_workflow_retries", help, counts.retries);
 
-    let help = "Unfinished instances whose journal is more than half full, in groups led by this node.";
+    let help = "Unfinished workflow instances whose journal is more than half full.";
     scrape.gauge("tiebeam_workflow_large_journals", help, counts.large_journals);
 }
 

@@ -28,10 +28,19 @@ pub struct FailureNotice {
 }
 
 impl FailureNotice {
-    /// The kind of the event for an instance that has failed, with or without compensations.
+    /// An instance has failed or timed out, with or without compensations.
+    ///
+    /// This is the kind of the cluster event that reports it.
+    ///
+    /// Data: `instance`, `workflow`, `status`, `error`; `handler`: whether a route has started the instance for another
+    /// failure.
     pub const FAILED_KIND: &str = "cluster.workflow-failed";
 
-    /// The kind of the event for an instance that is stuck.
+    /// An instance is stuck.
+    ///
+    /// This is the kind of the cluster event that reports it.
+    ///
+    /// Data: as for `cluster.workflow-failed`.
     pub const STUCK_KIND: &str = "cluster.workflow-stuck";
 
     /// Occurs in the id of an instance that a route has started for such an event, and of the children of its code.

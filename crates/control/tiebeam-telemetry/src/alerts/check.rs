@@ -7,8 +7,12 @@ use tiebeam_subsystem::Check;
 use super::client::Alerts;
 use super::rule::Rule;
 
+/// An alert rule fires. Rules that only repeat another problem are left out. Built-in rules on latencies and rates are
+/// listed only while they also hold for the last three samples.
+///
 /// It is a warning, since a rule doesn't say how serious it is.
 const FIRING: ProblemType = ProblemType::warning("alert_firing", "alert", Area::Alerts);
+/// A rule can't be evaluated, or holds for too many series.
 const INCOMPLETE: ProblemType = ProblemType::warning("alert_rule_incomplete", "alert", Area::Alerts);
 
 /// The built-in rules whose conditions the list has as problems of their own. A rule that may keep firing without

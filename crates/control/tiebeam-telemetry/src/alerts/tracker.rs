@@ -12,9 +12,19 @@ use tiebeam_wire::Instant;
 use super::expression::{Labels, Series};
 use super::summary;
 
-/// The largest number of alerts of one rule on one node.
+/// The condition of a rule has held on this node for the rule's duration.
+///
+/// Data: `rule`, `summary`, `todo`, `count`, and up to ten `alerts` with `labels`, `value` and `since_ms`.
+const ALERT_FIRING_EVENT: &str = "alert.firing";
+
+/// The condition of a rule no longer holds, or the rule was disabled or deleted.
+///
+/// Data: as for `alert.firing`.
+const ALERT_RESOLVED_EVENT: &str = "alert.resolved";
+
+/// The largest number of alerts of one rule on one node. A warning gives the number of all.
 const RULE_ALERTS_MAX: usize = 100;
-/// The largest number of alerts that one node lists.
+/// The largest number of alerts that one node lists. A warning gives the number of all.
 const LISTED_ALERTS_MAX: usize = 1_000;
 /// The largest number of alerts that one event describes.
 const EVENT_ALERTS_MAX: usize = 10;
@@ -119,14 +129,14 @@ impl Tracker {
             *phase = Phase::Firing;
         }
 
-        event("alert.resolved", &resolved).into_iter().chain(event("alert.firing", &fired)).collect()
+        event(ALERT_RESOLVED_EVENT, &resolved).into_iter().chain(event(ALERT_FIRING_EVENT, &fired)).collect()
     }
 
     /// Forgets the rules that no longer apply, and returns the events that resolve their alerts.
     pub(super) fn retain(&mut self, applies: impl Fn(&str) -> bool) -> Vec<Event> {
         let resolve = |(_, state): (String, RuleState)| {
             let firing: Vec<_> = state.alerts.into_values().map(|(_, alert)| alert).filter(|a| a.firing).collect();
-            event("alert.resolved", &firing)
+            event(ALERT_RESOLVED_EVENT, &firing)
         };
         self.rules.extract_if(.., |name, _| !applies(name)).filter_map(resolve).collect()
     }

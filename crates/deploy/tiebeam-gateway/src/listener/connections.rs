@@ -210,11 +210,15 @@ impl Connections {
     }
 
     pub(super) fn measure(&self, scrape: &mut Scrape) {
-        scrape.gauge("tiebeam_gateway_connections", "Open connections of the listener for services.", self.count());
-        scrape.gauge("tiebeam_gateway_connections_max", "Connections that it may have, and calls.", self.limit.max());
+        scrape.gauge(
+            "tiebeam_gateway_connections",
+            "Open client connections of the ingress, for HTTP and TCP.",
+            self.count(),
+        );
+        scrape.gauge("tiebeam_gateway_connections_max", "Limit of connections, and also of calls.", self.limit.max());
         scrape.gauge(
             "tiebeam_gateway_calls",
-            "Its requests, WebSockets and TCP connections.",
+            "Running requests, WebSockets and TCP connections.",
             self.calls.load(Relaxed),
         );
         let help = "Connections and requests refused at the limit.";

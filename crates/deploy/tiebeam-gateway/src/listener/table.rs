@@ -93,9 +93,9 @@ impl Table {
                 connections.extend([("connected", &service.tcp_connected), ("failed", &service.tcp_failed)].map(row));
             }
         }
-        let help = "Answers of the listener for services, with its own refusals.";
+        let help = "Responses of the ingress, `1xx` to `5xx`, including its own refusals.";
         scrape.counters("tiebeam_gateway_responses_total", help, ["deployment", "status"], responses);
-        let help = "TCP connections, by whether they reached an instance.";
+        let help = "TCP connections that were `connected` to an instance, or `failed`.";
         scrape.counters("tiebeam_gateway_tcp_connections_total", help, ["deployment", "outcome"], connections);
     }
 }

@@ -20,6 +20,7 @@ const WARN_MAX: Duration = Duration::from_secs(30 * 24 * 3600);
 /// The share of a certificate's lifetime below which there is a problem. Nodes renew theirs earlier, if they can.
 const LEFT_SHARE_MIN: f64 = 0.2;
 
+/// A certificate of a node, of an authority or for HTTPS expires soon.
 const EXPIRING: ProblemType = ProblemType::critical("certificate_expiring", "certificate", Area::Machine);
 
 /// The connections for which a chain of certificates is used.

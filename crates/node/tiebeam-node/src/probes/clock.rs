@@ -126,7 +126,7 @@ impl ClockCheck {
             Verdict::Ahead(ms) => -ms,
             Verdict::NoMajority | Verdict::Contradictory => 0,
         };
-        let help = "By how much this node's clock is ahead of the time of a majority of the voters.";
+        let help = "How far this node's clock is ahead of the time of a majority of the voters.";
         scrape.gauge("tiebeam_cluster_clock_skew_seconds", help, skew_ms as f64 / 1000.0);
     }
 }

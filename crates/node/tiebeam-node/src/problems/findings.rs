@@ -15,13 +15,17 @@ use tiebeam_world::{error_chain, panic_message};
 
 /// The types by which the list reports its own gaps.
 pub(super) const TYPES: &[ProblemType] = &[CHECK_FAILED, UNCHECKED];
+/// A node runs an earlier release or is starting, so its own problems are unknown.
+///
 /// It is a warning, so that `tiebeam qa` passes between the steps of an upgrade.
 const UNCHECKED: ProblemType = ProblemType::warning("node_unchecked", "node", Area::Nodes);
+/// A check has failed or taken too long, or an edge reaches no voter that compiles the list.
 const CHECK_FAILED: ProblemType = ProblemType::unknown("check_failed", "check", Area::Nodes);
 
-/// How long a check of a node may take. It is less than the reporter waits for that node.
+/// How long a check of a node may take. It is less than the reporter waits for that node. A slower one is listed as
+/// unknown.
 const NODE_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long a check of the cluster may take.
+/// How long a check of the cluster may take. A slower one is listed as unknown.
 const CLUSTER_TIMEOUT: Duration = Duration::from_secs(3);
 /// The same while the keys have lost their majority. A check that reads them would only wait.
 const OFFLINE_TIMEOUT: Duration = Duration::from_millis(500);

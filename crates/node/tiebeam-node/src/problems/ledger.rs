@@ -13,6 +13,16 @@ use tiebeam_events::Event;
 use super::down_edges::DownEdges;
 use super::findings::{Findings, Origin};
 
+/// A problem has lasted for ten seconds.
+///
+/// Data: `kind`, `area`, `object`, `severity`, `since_ms`, `what`, `remedy`.
+const PROBLEM_BEGAN_EVENT: &str = "cluster.problem.began";
+
+/// A problem whose beginning was recorded has been gone for 15 seconds.
+///
+/// Data: as for `cluster.problem.began`.
+const PROBLEM_ENDED_EVENT: &str = "cluster.problem.ended";
+
 /// The number of problems of one kind that are listed. One more counts the rest.
 const KIND_PROBLEMS_MAX: usize = 100;
 
@@ -71,11 +81,11 @@ impl Ledger {
         // The clock may have been set back.
         let has_ended = |entry: &mut Entry| entry.gone_ms.is_some_and(|gone| now_ms.abs_diff(gone) >= END_DELAY_MS);
         let ended = self.entries.extract_if(.., has_ended);
-        let mut events: Vec<_> = ended.map(|entry| entry.event("cluster.problem.ended")).collect();
+        let mut events: Vec<_> = ended.map(|entry| entry.event(PROBLEM_ENDED_EVENT)).collect();
         for entry in &mut self.entries {
             if !entry.has_event && now_ms.abs_diff(entry.seen_ms) >= BEGIN_DELAY_MS {
                 entry.has_event = true;
-                events.push(entry.event("cluster.problem.began"));
+                events.push(entry.event(PROBLEM_BEGAN_EVENT));
             }
         }
         events

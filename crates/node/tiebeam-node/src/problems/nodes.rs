@@ -11,10 +11,15 @@ use tiebeam_subsystem::Check;
 
 use crate::probes::Probes;
 
+/// A node's load is 90 % or more.
 const BUSY: ProblemType = ProblemType::warning("node_busy", "node", Area::Nodes);
+/// The nodes run different releases.
 const VERSIONS_DIFFER: ProblemType = ProblemType::warning("versions_differ", "cluster", Area::Nodes);
+/// All nodes support a newer cluster version than the one in use.
 const UPGRADE_UNFINISHED: ProblemType = ProblemType::warning("upgrade_unfinished", "cluster", Area::Nodes);
+/// A core knows no time on which a majority agrees.
 const CLOCK_UNVERIFIED: ProblemType = ProblemType::critical("clock_unverified", "node", Area::Nodes);
+/// A node's clock differs from the cluster's time by more than two seconds.
 const CLOCK_SKEWED: ProblemType = ProblemType::warning("clock_skewed", "node", Area::Nodes);
 const DOWN: ProblemType = ProblemKind::NodeDown.problem_type();
 

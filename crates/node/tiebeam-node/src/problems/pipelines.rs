@@ -10,6 +10,7 @@ use tiebeam_subsystem::Check;
 use tiebeam_wire::Instant;
 use tiebeam_world::{lock, now};
 
+/// A stage has failed within the last five minutes. The object is `PIPELINE/STAGE`.
 const STAGE_FAILED: ProblemType = ProblemType::warning("stage_failed", "pipeline", Area::Pipelines);
 
 /// How long a stage is listed after its last failure.

@@ -5,6 +5,7 @@ use std::future::ready;
 use tiebeam_api::problems::{Area, ProblemType};
 use tiebeam_subsystem::{Check, Replicas};
 
+/// A core gets too little processor time, and gives up its leaderships.
 const STARVED: ProblemType = ProblemType::warning("node_starved", "node", Area::Machine);
 
 /// Returns the check of the node `name`, which finds something only on a core.

@@ -6,6 +6,7 @@ use tiebeam_api::problems::{Area, ClusterProblem, ProblemType};
 use tiebeam_log::{AwaitedAdmission, COPIED_FILE};
 use tiebeam_subsystem::{Check, Context, Replicas, Subsystem, Tree};
 
+/// A core's data directory was copied or moved, and too few of the other voters have admitted it.
 const NOT_ADMITTED: ProblemType = ProblemType::critical("copy_not_admitted", "node", Area::Nodes);
 
 /// The subsystem that checks the admission of a core's directory.

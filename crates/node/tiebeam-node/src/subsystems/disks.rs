@@ -10,8 +10,11 @@ use tiebeam_log::{Groups, REPLICA_LAG_MAX};
 use tiebeam_subsystem::{Check, CheckError, Context, Replicas, Subsystem, Tree};
 use tiebeam_wire::NodeId;
 
+/// A core's log has completed no write for 10 s, or a write to another file has taken 20 s.
 const DISK_HUNG: ProblemType = ProblemType::critical("disk_hung", "node", Area::Machine);
+/// A core's log waits for disk space, file handles or memory.
 const DISK_FULL: ProblemType = ProblemType::critical("disk_full", "node", Area::Machine);
+/// A voter on the node hasn't applied an entry that was committed 10 s ago.
 const REPLICA_LAGGING: ProblemType = ProblemType::warning("replica_lagging", "node", Area::Groups);
 
 /// The subsystem that checks the disks of the cores.

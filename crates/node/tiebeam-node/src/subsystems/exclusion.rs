@@ -18,8 +18,12 @@ use super::setup::Setup;
 use crate::data_dir::{self, DataDirError, REMOVED_FILE};
 use crate::log_files;
 
+/// A running node was removed from the cluster. Only that node lists the problem, because the others refuse it.
 const REMOVED: ProblemType = ProblemType::critical("node_removed", "node", Area::Nodes);
+/// A core refuses all work, because its data belongs to another cluster than that of most voters, or because it has
+/// founded a second cluster.
 const FOREIGN_DATA: ProblemType = ProblemType::critical("foreign_data", "node", Area::Nodes);
+/// A node takes no writes, because its data directory or log was deleted or replaced while it ran.
 const FILES_LOST: ProblemType = ProblemType::critical("files_lost", "node", Area::Machine);
 
 /// How often the node looks at its files, and at those of the cores.

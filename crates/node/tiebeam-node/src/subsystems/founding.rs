@@ -32,6 +32,8 @@ use crate::join_tokens::{self, FIRST_ASSIGNED_ID};
 use crate::lost_cores::LostCores;
 use crate::probes::ADMINISTRATORS_ONLY;
 
+/// A node of an earlier cluster has met a new cluster that `tiebeam cluster found` hadn't announced to it. A restart of
+/// the node ends the problem.
 const FOUNDED_AGAIN: ProblemType = ProblemType::critical("founded_again", "node", Area::Nodes);
 
 /// How long `tiebeam cluster found` tries to add one core.

@@ -27,6 +27,7 @@ use crate::handle::Handle;
 /// How long the node may be unable to serve before its clients are sent away, which moves their groups too.
 const OUTAGE_GRACE: Duration = Duration::from_secs(1);
 
+/// A Kafka listener requires no sign-in, although it listens beyond loopback or its node distrusts loopback.
 const OPEN: ProblemType = ProblemType::warning("kafka_listener_open", "node", Area::Topics);
 
 /// Lets Kafka clients use the cluster's topics.

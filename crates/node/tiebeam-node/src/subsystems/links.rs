@@ -14,11 +14,18 @@ use tiebeam_subsystem::{Check, Subsystem, Tree};
 use tiebeam_wire::{Instant, NodeId};
 use tiebeam_world::{lock, now};
 
+/// Two nodes reach each other only through a core.
 const RELAYED: ProblemType = ProblemType::warning("link_relayed", "link", Area::Nodes);
+/// Two nodes are up, and have no path to each other.
 const BROKEN: ProblemType = ProblemType::critical("link_broken", "link", Area::Nodes);
+/// The direct path between two nodes carries small datagrams, but not those of 1,200 bytes.
 const MTU_TOO_SMALL: ProblemType = ProblemType::warning("mtu_too_small", "link", Area::Nodes);
+/// The direct path between two nodes has lost 16 of 64 round trips. The problem ends when at most 2 of 64 are lost.
 const LOSSY: ProblemType = ProblemType::warning("link_lossy", "link", Area::Nodes);
+/// For 10 s, large requests or responses have taken more than 5 s to reach the other node. The problem ends 30 s after
+/// the last of them.
 const SLOW: ProblemType = ProblemType::warning("link_slow", "link", Area::Nodes);
+/// A second process with the id of a running node was refused in the last 15 s.
 const CLONED: ProblemType = ProblemType::critical("node_cloned", "node", Area::Nodes);
 
 const REMEDY: &str = "let UDP pass between them in both directions; tiebeam cluster links shows all links";

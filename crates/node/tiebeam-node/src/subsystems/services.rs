@@ -9,7 +9,9 @@ use tiebeam_cluster::services::{Condition, Instance};
 use tiebeam_subsystem::{Check, CheckError, Context, Subsystem, Tree};
 use tiebeam_wire::NodeId;
 
+/// No registered instance of a service passes its health check.
 const DOWN: ProblemType = ProblemType::critical("service_down", "service", Area::Services);
+/// Some instances of a service fail their health checks.
 const DEGRADED: ProblemType = ProblemType::warning("service_degraded", "service", Area::Services);
 
 /// For how long an instance that doesn't pass is taken to be starting.

@@ -70,11 +70,16 @@ impl Running {
 
     pub(super) fn measure(&self, scrape: &mut Scrape) {
         let state = self.0.borrow();
-        scrape.gauge("tiebeam_node_tasks", "Background tasks that run.", state.tasks.len());
+        scrape.gauge("tiebeam_node_tasks", "Supervised tasks that are running.", state.tasks.len());
         let ended =
             [(["completed"], state.completed), (["panicked"], state.panicked), (["cancelled"], state.cancelled)];
-        scrape.counters("tiebeam_node_ended_tasks_total", "Background tasks that have ended.", ["outcome"], ended);
-        let help = "Background tasks that were refused because the largest number ran.";
+        scrape.counters(
+            "tiebeam_node_ended_tasks_total",
+            "Supervised tasks that have ended: `completed`, `panicked` or `cancelled`.",
+            ["outcome"],
+            ended,
+        );
+        let help = "Supervised tasks that `try_spawn` refused at the limit.";
         scrape.counter("tiebeam_node_refused_tasks_total", help, state.refused);
     }
 }

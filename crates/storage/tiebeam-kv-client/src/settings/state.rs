@@ -127,7 +127,7 @@ impl LiveState {
         let count = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         scrape.counters(
             "tiebeam_kv_setting_changes_total",
-            "Changes of settings that were requested through this node.",
+            "Changes of settings through this node: `stored` or `refused`.",
             ["outcome"],
             [(["stored"], count(&self.stored)), (["refused"], count(&self.refused))],
         );

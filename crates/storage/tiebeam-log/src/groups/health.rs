@@ -41,7 +41,7 @@ impl Groups {
     }
 
     pub(super) fn measure_health(&self, scrape: &mut Scrape) {
-        let help = "1 while a write or a sync of the disk doesn't return.";
+        let help = "1 while a disk of the node hangs in a write or a sync.";
         scrape.gauge("tiebeam_storage_hung", help, u32::from(self.hung_disk().is_some()));
         let help = "Age of the oldest committed entry that a voter on this node has not applied.";
         let largest = self.largest_lag().map_or(Duration::ZERO, |(lag, _)| lag);

@@ -19,7 +19,7 @@ impl Default for WriterMetrics {
 impl WriterMetrics {
     pub(super) fn measure(&self, scrape: &mut Scrape) {
         let Self { syncs, bytes } = self;
-        let help = "Duration of a sync of the write-ahead log.";
+        let help = "Duration of a sync of the write-ahead log. Each acknowledged write waits for one.";
         scrape.histogram("tiebeam_storage_sync_seconds", help, syncs);
         let help = "Bytes written to the write-ahead log.";
         scrape.counter("tiebeam_storage_written_bytes_total", help, bytes.load(Ordering::Relaxed));

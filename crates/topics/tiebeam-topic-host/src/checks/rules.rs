@@ -18,15 +18,28 @@ pub const LAG_MAX: u64 = 10_000;
 /// The age of the oldest job at which a queue without busy workers is reported.
 pub(super) const UNATTENDED_MS_MAX: u64 = 60_000;
 
+/// A partition refuses records, because it is at its size limit and has `when.full=halt`.
 const HALTED: ProblemType = ProblemType::critical("topic_halted", "topic", Area::Topics);
+/// A dead-letter topic has records that no redrive has handled.
 const DEAD_LETTERS: ProblemType = ProblemType::warning("dead_letters", "topic", Area::Topics);
+/// Records wait for a consumer group that has no members and has made no progress for 70 s.
 const GROUP_UNATTENDED: ProblemType = ProblemType::warning("group_unattended", "group", Area::Topics);
+/// 10,000 records wait for a consumer group. While the group makes progress, only records that have waited for 70 s
+/// count.
 const GROUP_BEHIND: ProblemType = ProblemType::warning("group_behind", "group", Area::Topics);
+/// Jobs are ready, no worker holds one, and the oldest is a minute old.
 const QUEUE_UNATTENDED: ProblemType = ProblemType::warning("queue_unattended", "queue", Area::Topics);
+/// 10,000 jobs of a queue are ready.
 const QUEUE_BEHIND: ProblemType = ProblemType::warning("queue_behind", "queue", Area::Topics);
+/// A queue has dead letters that no redrive has handled.
 const QUEUE_DEAD_LETTERS: ProblemType = ProblemType::warning("queue_dead_letters", "queue", Area::Topics);
+/// A record has waited for a group, flow, queue, route or bridge for 5 minutes. Until a Kafka consumer first commits in
+/// a partition, only records since it joined count.
 const BACKLOG_OLD: ProblemType = ProblemType::warning("backlog_old", "reader", Area::Topics);
+/// A record that a group, flow, queue, route or bridge hasn't finished has reached 80 % of the topic's age or size
+/// limit.
 const NEAR_RETENTION: ProblemType = ProblemType::warning("backlog_near_retention", "reader", Area::Topics);
+/// A core that leads partitions doesn't report their queues and backlogs.
 const UNKNOWN: ProblemType = ProblemType::unknown("readers_unknown", "node", Area::Topics);
 
 pub(super) const TYPES: &[ProblemType] = &[

@@ -8,6 +8,7 @@ use tiebeam_topics::transaction::TransactionError;
 
 use crate::operations::transactions::view;
 
+/// Readers have waited for a transaction for a minute.
 const LONG: ProblemType = ProblemType::warning("transaction_long", "transaction", Area::Topics);
 pub(super) const TYPES: &[ProblemType] = &[LONG];
 

@@ -57,24 +57,22 @@ impl Engines {
             kind.messages
         });
         by_kind("tiebeam_durable_timers", "Timers of durable actors.", |kind| kind.timers);
-        by_kind("tiebeam_durable_dead_letters", "Messages of durable actors that wait for an operator.", |kind| {
-            kind.dead_letters
-        });
+        by_kind("tiebeam_durable_dead_letters", "Dead letters of durable actors.", |kind| kind.dead_letters);
 
-        let help = "Committed effects of durable actors that wait to be sent.";
+        let help = "Committed effects that wait to be sent to `actors`, a topic or a workflow.";
         let waiting = sum.outboxes.iter().map(|outbox| ([&*outbox.to], outbox.waiting));
         scrape.gauges("tiebeam_durable_outbox_rows", help, ["to"], waiting);
         let blocked = sum.outboxes.iter().map(|outbox| ([&*outbox.to], u64::from(outbox.problem.is_some())));
         scrape.gauges(
             "tiebeam_durable_outbox_blocked",
-            "1 if the last attempt to send them has failed.",
+            "1 if the last attempt to send effects to this destination has failed.",
             ["to"],
             blocked,
         );
 
-        let help = "Calls, and attempts of messages, for which no code could read the durable actor.";
+        let help = "Calls and delivery attempts for which no code could read the actor's stored data.";
         scrape.counter("tiebeam_durable_unreadable_total", help, self.0.unreadable.load(Ordering::Relaxed));
-        let help = "Commits of durable actors that have waited for others, because the node was saturated.";
+        let help = "Commits that waited up to 25 ms for others, because this core was saturated.";
         scrape.counter("tiebeam_durable_commit_waits_total", help, self.0.commit_limit.waits());
 
         let counted = OUTCOMES
@@ -83,7 +81,7 @@ impl Engines {
             .map(|(outcome, count)| ([outcome], count.load(Ordering::Relaxed)));
         scrape.counters(
             "tiebeam_durable_calls_total",
-            "Methods of durable actors that have run.",
+            "Methods that have run for calls, messages and timers: `ok`, `refused` or `failed`.",
             ["outcome"],
             counted,
         );

@@ -4,11 +4,27 @@ use serde_json::{Value, json};
 use tiebeam_actor::{Crash, ExitReason, Incident, Pid};
 use tiebeam_subsystem::{EventAggregator, Occurrence};
 
+/// An actor has ended abnormally.
+///
+/// Gathered data: `actors`, `type`, `name`; `handling`: the type of the message; `reason`, such as `panic`, `error` or
+/// `killed`.
+const ACTOR_CRASHED_EVENT: &str = "actor.crashed";
+
+/// A supervisor restarts a child.
+///
+/// Gathered data: `children`, `supervisor`.
+const ACTOR_RESTARTED_EVENT: &str = "actor.restarted";
+
+/// A supervisor ends, because its restart intensity is exceeded.
+///
+/// Gathered data: `children`, `supervisor`.
+const SUPERVISOR_GAVE_UP_EVENT: &str = "supervisor.gave-up";
+
 pub(super) fn record(aggregator: &EventAggregator, incident: Incident<'_>) {
     let (kind, supervisor, child) = match incident {
         Incident::Crash(crash) => return record_crash(aggregator, crash),
-        Incident::Restart { supervisor, child } => ("actor.restarted", supervisor, child),
-        Incident::GiveUp { supervisor, child } => ("supervisor.gave-up", supervisor, child),
+        Incident::Restart { supervisor, child } => (ACTOR_RESTARTED_EVENT, supervisor, child),
+        Incident::GiveUp { supervisor, child } => (SUPERVISOR_GAVE_UP_EVENT, supervisor, child),
     };
     let supervisor = format_pid(supervisor);
     let occurrence = Occurrence::new(kind, "children", child).in_series(&supervisor);
@@ -31,7 +47,7 @@ fn record_crash(aggregator: &EventAggregator, crash: &Crash) {
     if let Some(name) = crash.names.first() {
         details["name"] = Value::from(name.as_str());
     }
-    aggregator.add(Occurrence::new("actor.crashed", "actors", &pid).in_series(&series), details);
+    aggregator.add(Occurrence::new(ACTOR_CRASHED_EVENT, "actors", &pid).in_series(&series), details);
 }
 
 /// Formats a pid as the commands print and take it.

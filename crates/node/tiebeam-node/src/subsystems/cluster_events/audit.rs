@@ -14,6 +14,36 @@ use tiebeam_rights::{AuditSink, RecentAudit};
 use tiebeam_subsystem::{Context, EventAggregator, Occurrence};
 use tiebeam_world::{lock, now};
 
+/// A request to change something was answered.
+///
+/// Data: `by`, `method`, `path`, `status`.
+const CHANGE_EVENT: &str = "audit.change";
+
+/// A caller with a token or a certificate has written keys, records or other data.
+///
+/// Data: `by`, `method`, `path`, `status`.
+const DATA_EVENT: &str = "audit.data";
+
+/// The caller was unknown (401) or lacked a right (403).
+///
+/// Data: `by`, `method`, `path`, `status`.
+const REFUSAL_EVENT: &str = "audit.refusal";
+
+/// Refusals on one node have exceeded 1,000 in a row and ten a second.
+///
+/// Gathered data: `requests`, `by`.
+const REFUSALS_EVENT: &str = "audit.refusals";
+
+/// Writes of data, and requests of unknown callers, have exceeded 1,000 in a row and ten a second on one node.
+///
+/// Gathered data: `requests`, `by`.
+const SUMMARY_EVENT: &str = "audit.summary";
+
+/// The caller disconnected before the answer, so the request may have taken effect.
+///
+/// Gathered data: `requests`, `by`.
+const ABANDONED_EVENT: &str = "audit.abandoned";
+
 /// The rate up to which writes of data, and requests of unknown callers, get an event each. Further ones are counted in
 /// summaries; otherwise a busy program would soon push all other events out of the store. Refusals have the same rate
 /// for themselves.
@@ -52,18 +82,18 @@ impl AuditEvents {
         }
         let is_limited = audit == Audit::Remote || matches!(caller, Caller::Unknown);
         if is_limited && lock(&self.single_entries).take(now(), 1).is_err() {
-            return self.count("audit.summary", &entry);
+            return self.count(SUMMARY_EVENT, &entry);
         }
-        self.store(if audit == Audit::Remote { "audit.data" } else { "audit.change" }, entry).await;
+        self.store(if audit == Audit::Remote { DATA_EVENT } else { CHANGE_EVENT }, entry).await;
     }
 
     async fn record_refusal(&self, entry: AuditEntry) {
         if lock(&self.single_refusals).take(now(), 1).is_err() {
-            return self.count("audit.refusals", &entry);
+            return self.count(REFUSALS_EVENT, &entry);
         }
         let AuditEntry { by, method, path, status, .. } = &entry;
         tracing::info!(target: "tiebeam::audit", by, %method, %path, status, "refusal");
-        self.store("audit.refusal", entry).await;
+        self.store(REFUSAL_EVENT, entry).await;
     }
 
     async fn store(&self, kind: &'static str, AuditEntry { by, method, path, status, .. }: AuditEntry) {
@@ -73,7 +103,7 @@ impl AuditEvents {
 
     /// Records a request that has ended without an answer, and may have taken effect.
     pub(crate) fn record_abandoned(&self, entry: &AuditEntry) {
-        self.count("audit.abandoned", entry);
+        self.count(ABANDONED_EVENT, entry);
     }
 
     fn count(&self, kind: &'static str, AuditEntry { by, method, path, .. }: &AuditEntry) {
@@ -91,6 +121,6 @@ impl AuditSink for AuditEvents {
         }
         let AuditEntry { by, method, path, status, .. } = &entry;
         tracing::info!(target: "tiebeam::audit", by, %method, %path, status, "change");
-        Box::pin(self.store("audit.change", entry))
+        Box::pin(self.store(CHANGE_EVENT, entry))
     }
 }

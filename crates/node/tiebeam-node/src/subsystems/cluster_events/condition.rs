@@ -9,6 +9,31 @@ use tiebeam_resources::{Alarm, Level};
 use tiebeam_subsystem::{Context, EventAggregator, Occurrence};
 use tiebeam_world::now;
 
+/// The process didn't run for two seconds or more: it was frozen, swapped out or starved.
+///
+/// Data: `duration_ms`.
+const NODE_PAUSED_EVENT: &str = "node.paused";
+
+/// The node has been unready for three seconds, although it reaches a majority.
+///
+/// Data: `reason`.
+const NODE_UNREADY_EVENT: &str = "node.unready";
+
+/// The node is ready again.
+///
+/// Data: none.
+const NODE_READY_EVENT: &str = "node.ready";
+
+/// A resource of the node is running out, or its alarm has changed level.
+///
+/// Gathered data: `resources`, `usage`, `refuses_work`.
+const ALARM_RAISED_EVENT: &str = "alarm.raised";
+
+/// The alarm for a resource has ended.
+///
+/// Gathered data: `resources`.
+const ALARM_CLEARED_EVENT: &str = "alarm.cleared";
+
 /// The interval at which resources and readiness are sampled too.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -29,7 +54,7 @@ pub(super) async fn observe(context: &Context) {
         let delay = now().since(due);
         if delay >= PAUSE_MIN {
             let ms = i64::try_from(delay.as_millis()).unwrap_or(i64::MAX);
-            let event = Event::new("node.paused").at_ms(context.cluster.clock().now_ms().saturating_sub(ms));
+            let event = Event::new(NODE_PAUSED_EVENT).at_ms(context.cluster.clock().now_ms().saturating_sub(ms));
             context.events.record_system(event.data(&json!({ "duration_ms": ms })));
         }
 
@@ -52,11 +77,11 @@ fn record_alarms(aggregator: &EventAggregator, before: &[Alarm], now: &[Alarm]) 
     for alarm in now {
         if !before.iter().any(|old| (old.resource, old.level) == (alarm.resource, alarm.level)) {
             let details = json!({ "usage": alarm.to_string(), "refuses_work": alarm.level == Level::Refusing });
-            aggregator.add(occurrence("alarm.raised", alarm), details);
+            aggregator.add(occurrence(ALARM_RAISED_EVENT, alarm), details);
         }
     }
     for old in before.iter().filter(|old| now.iter().all(|alarm| alarm.resource != old.resource)) {
-        aggregator.add(occurrence("alarm.cleared", old), Value::Null);
+        aggregator.add(occurrence(ALARM_CLEARED_EVENT, old), Value::Null);
     }
 }
 
@@ -71,11 +96,11 @@ impl ReadinessChanges {
     fn check(&mut self, readiness: Readiness) -> Option<Event> {
         let Readiness::NotReady(reason) = readiness else {
             let was_unready = self.unready_checks.replace(0).is_some_and(|checks| checks >= UNREADY_CHECKS);
-            return was_unready.then(|| Event::new("node.ready"));
+            return was_unready.then(|| Event::new(NODE_READY_EVENT));
         };
         let checks = self.unready_checks.as_mut()?;
         *checks = checks.saturating_add(1);
-        (*checks == UNREADY_CHECKS).then(|| Event::new("node.unready").data(&json!({ "reason": reason })))
+        (*checks == UNREADY_CHECKS).then(|| Event::new(NODE_UNREADY_EVENT).data(&json!({ "reason": reason })))
     }
 }
 

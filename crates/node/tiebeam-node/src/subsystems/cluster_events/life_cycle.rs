@@ -15,6 +15,27 @@ use tiebeam_world::TaskGuard;
 
 use crate::data_dir::{Claim, RUNNING_FILE, STOPPED_FILE};
 
+/// The node has started.
+///
+/// Data: `role`, `version`, `incarnation`; `last_stop`: `clean`, `unclean` after a kill, crash or power loss, `none` in
+/// a new data directory, or `unknown`.
+const NODE_STARTED_EVENT: &str = "node.started";
+
+/// A node with a new data directory has reached a majority.
+///
+/// Data: `role`.
+const NODE_JOINED_EVENT: &str = "node.joined";
+
+/// The node begins to drain.
+///
+/// Data: none.
+const NODE_STOPPING_EVENT: &str = "node.stopping";
+
+/// The node's applications have stopped.
+///
+/// Data: none.
+const NODE_STOPPED_EVENT: &str = "node.stopped";
+
 /// The way in which the previous run of the node has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
@@ -54,14 +75,14 @@ impl LifeCycle {
         let incarnation = context.cluster.incarnation().0;
         let version = env!("CARGO_PKG_VERSION");
         let data = json!({ "role": role, "version": version, "incarnation": incarnation, "last_stop": last_stop });
-        context.events.record_system(Event::new("node.started").data(&data));
+        context.events.record_system(Event::new(NODE_STARTED_EVENT).data(&data));
 
         let joining = (last_stop == LastStop::None).then(|| {
             let cluster = context.cluster.clone();
             let events = context.events.clone();
             let record = async move {
                 cluster.wait_for_majority().await;
-                events.record_system(Event::new("node.joined").data(&json!({ "role": role })));
+                events.record_system(Event::new(NODE_JOINED_EVENT).data(&json!({ "role": role })));
             };
             tiebeam_world::spawn("node.joining", record).into_guard()
         });
@@ -71,13 +92,13 @@ impl LifeCycle {
 
     /// Records that the node begins to drain.
     pub(crate) fn record_stopping(&self) {
-        self.context.events.record_system(Event::new("node.stopping"));
+        self.context.events.record_system(Event::new(NODE_STOPPING_EVENT));
     }
 
     /// Records the stop, after all events that were still being gathered.
     pub(crate) fn record_stopped(&self) {
         self.context.aggregator.flush();
-        self.context.events.record_system(Event::new("node.stopped"));
+        self.context.events.record_system(Event::new(NODE_STOPPED_EVENT));
     }
 
     /// Marks the stop as clean. This is the node's last step.

@@ -8,6 +8,46 @@ use tiebeam_events::Event;
 use tiebeam_subsystem::{Context, Occurrence};
 use tiebeam_wire::NodeId;
 
+/// The connection to a node was lost. Each voter records it.
+///
+/// Gathered data: `nodes`.
+const NODE_UNREACHABLE_EVENT: &str = "node.unreachable";
+
+/// An unreachable node is connected again. Each voter records it.
+///
+/// Gathered data: `nodes`.
+const NODE_REACHABLE_EVENT: &str = "node.reachable";
+
+/// A node has closed its connection in a clean stop. Each voter records it.
+///
+/// Gathered data: `nodes`.
+const NODE_LEFT_EVENT: &str = "node.left";
+
+/// A core has left the cluster permanently. One voter records it.
+///
+/// Data: `nodes`.
+const NODE_REMOVED_EVENT: &str = "node.removed";
+
+/// A core begins to hold replicas. One voter records it.
+///
+/// Data: `nodes`.
+const CORE_ADDED_EVENT: &str = "core.added";
+
+/// The set of voters has changed. One voter records it.
+///
+/// Data: `nodes`: the new voters.
+const VOTERS_CHANGED_EVENT: &str = "voters.changed";
+
+/// The core reaches no majority.
+///
+/// Data: `reached`: the voters that it reaches; `voters`: their total number.
+const QUORUM_LOST_EVENT: &str = "quorum.lost";
+
+/// The core reaches a majority again.
+///
+/// Data: `duration_ms`.
+const QUORUM_REGAINED_EVENT: &str = "quorum.regained";
+
 /// The number of unreachable members that a voter remembers, in order to record their return.
 const UNREACHABLE_MAX: usize = 4_096;
 
@@ -25,18 +65,18 @@ pub(super) async fn observe_members(context: &Context) {
                 if !unreachable.remove(&node) {
                     continue;
                 }
-                ("node.reachable", name)
+                (NODE_REACHABLE_EVENT, name)
             }
             MemberEvent::Down(node, incarnation) => {
                 let name = names.remove(&node).unwrap_or_default();
                 if cluster.has_left(node, incarnation) {
-                    ("node.left", name)
+                    (NODE_LEFT_EVENT, name)
                 } else {
                     if unreachable.len() == UNREACHABLE_MAX {
                         unreachable.pop_last();
                     }
                     unreachable.insert(node);
-                    ("node.unreachable", name)
+                    (NODE_UNREACHABLE_EVENT, name)
                 }
             }
         };
@@ -61,11 +101,12 @@ pub(super) async fn observe_quorum(context: &Context) {
                 let members = cluster.members();
                 let reached = cluster.voters_reached().reached;
                 let reached: Vec<_> = reached.into_iter().map(|voter| name_of(&members, voter)).collect();
-                Event::new("quorum.lost").data(&json!({ "reached": reached, "voters": cluster.voters().nodes.len() }))
+                Event::new(QUORUM_LOST_EVENT)
+                    .data(&json!({ "reached": reached, "voters": cluster.voters().nodes.len() }))
             }
             (QuorumStatus::Majority, Some(since)) => {
                 lost_at = None;
-                Event::new("quorum.regained").data(&json!({ "duration_ms": elapsed_ms(since) }))
+                Event::new(QUORUM_REGAINED_EVENT).data(&json!({ "duration_ms": elapsed_ms(since) }))
             }
             _ => continue,
         };
@@ -92,11 +133,11 @@ pub(super) async fn observe_layout(context: &Context) {
                     context.events.record_system(Event::new(kind).data(&json!({ "nodes": nodes })));
                 }
             };
-            record("core.added", &now.cores - &before.cores);
+            record(CORE_ADDED_EVENT, &now.cores - &before.cores);
             if now.voters != before.voters {
-                record("voters.changed", now.voters.clone());
+                record(VOTERS_CHANGED_EVENT, now.voters.clone());
             }
-            record("node.removed", &now.removed - &before.removed);
+            record(NODE_REMOVED_EVENT, &now.removed - &before.removed);
         }
 
         before = now;

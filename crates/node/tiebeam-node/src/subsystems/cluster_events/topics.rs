@@ -23,6 +23,21 @@ use tiebeam_wire::{ClusterVersion, GroupId};
 
 use crate::own_keys::TOPIC_EVENTS;
 
+/// Topics were created.
+///
+/// Data: `topics`: up to 100 that changed in a row; `count`.
+const TOPIC_CREATED_EVENT: &str = "topic.created";
+
+/// Topics were altered.
+///
+/// Data: `topics`, `count`.
+const TOPIC_ALTERED_EVENT: &str = "topic.altered";
+
+/// Topics were deleted.
+///
+/// Data: `topics`, `count`.
+const TOPIC_DELETED_EVENT: &str = "topic.deleted";
+
 /// The prefix of the keys in which the catalog stores topics.
 const TOPICS: &str = "topics/";
 
@@ -167,13 +182,13 @@ impl Progress {
     }
 
     fn put(&mut self, topic: &str) -> Change {
-        let kind = if self.topics.insert(topic.to_owned()) { "topic.created" } else { "topic.altered" };
+        let kind = if self.topics.insert(topic.to_owned()) { TOPIC_CREATED_EVENT } else { TOPIC_ALTERED_EVENT };
         Change { kind, topic: topic.to_owned() }
     }
 
     fn delete(&mut self, topic: &str) -> Change {
         self.topics.remove(topic);
-        Change { kind: "topic.deleted", topic: topic.to_owned() }
+        Change { kind: TOPIC_DELETED_EVENT, topic: topic.to_owned() }
     }
 }
 

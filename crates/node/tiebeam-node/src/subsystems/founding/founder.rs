@@ -22,7 +22,9 @@ use crate::founding_files::FoundingFiles;
 use crate::probes::Probes;
 use crate::subsystems::setup::{OtherCores, Setup};
 
+/// A founder has no data, and has refused to found a cluster for 5 s.
 pub(super) const REFUSED: ProblemType = ProblemType::critical("founding_refused", "node", Area::Nodes);
+/// A founder of a cluster with several cores could found a second one.
 pub(super) const POSSIBLE: ProblemType = ProblemType::warning("founding_possible", "node", Area::Nodes);
 
 /// How long an only founder listens if only its own machine can reach it. A dial of a closed port ends within 300 ms.

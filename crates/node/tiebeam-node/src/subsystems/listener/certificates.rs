@@ -15,6 +15,7 @@ use tokio::sync::watch;
 use crate::config::Config;
 use crate::https::{Failures, HttpsError, POLL_INTERVAL, read_for_services};
 
+/// A file of a certificate for the ingress can't be used.
 pub(super) const UNUSABLE: ProblemType = ProblemType::warning("certificate_unusable", "node", Area::Machine);
 
 pub(super) struct Certificates {

@@ -21,6 +21,11 @@ use tiebeam_wire::{ClusterVersion, GroupId, Role};
 use super::message::{self, Request};
 use crate::first_epoch_file;
 
+/// A connected core has the keys of another cluster. Each voter records it.
+///
+/// Data: `core`, that core's `first_epoch`, and `own_first_epoch`.
+const CORE_FOREIGN_EVENT: &str = "core.foreign";
+
 /// How often a core asks the cores that haven't named a first epoch since their start.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
@@ -100,5 +105,5 @@ fn record(context: &Context, peer: &str, peer_first_epoch: u64, first_epoch: u64
          the lower first epoch is that of the earlier one"
     );
     let data = json!({ "core": peer, "first_epoch": peer_first_epoch, "own_first_epoch": first_epoch });
-    context.events.record_system(Event::new("core.foreign").data(&data));
+    context.events.record_system(Event::new(CORE_FOREIGN_EVENT).data(&data));
 }

@@ -6,8 +6,12 @@ use tiebeam_api::problems::{Area, ClusterProblem, ProblemType};
 use tiebeam_subsystem::{Check, Replicas};
 use tiebeam_wire::GroupId;
 
+/// A core's disk has gone back in time, as after restoring a snapshot, and hasn't caught up yet.
 const DISK_OUTDATED: ProblemType = ProblemType::warning("disk_outdated", "node", Area::Groups);
+/// A core has acknowledged writes that its leaders have lost.
 const HISTORY_CONFLICT: ProblemType = ProblemType::critical("history_conflict", "node", Area::Groups);
+/// A core's disk has gone back in time, and has the only replica of a Raft group. A restart of the core ends the
+/// problem.
 const ONLY_REPLICA_OUTDATED: ProblemType = ProblemType::critical("only_replica_outdated", "node", Area::Groups);
 
 /// `replicas` is `None` on an edge.

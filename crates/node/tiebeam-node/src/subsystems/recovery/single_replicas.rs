@@ -10,6 +10,7 @@ use tiebeam_subsystem::{Check, ClusterState};
 
 use crate::lost_cores::LostCores;
 
+/// After `tiebeam cluster recover`, a Raft group that should have more voters has only one.
 const SINGLE_REPLICA: ProblemType = ProblemType::warning("single_replica", "cluster", Area::Groups);
 
 pub(super) fn check(lost: Arc<LostCores>) -> Check {
