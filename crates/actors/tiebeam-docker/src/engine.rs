@@ -16,7 +16,7 @@ use tiebeam_world::{error_chain, lock};
 use crate::claims::Claims;
 use crate::error::{DockerError, ObjectKind};
 
-/// How long the engine may take to answer, beyond the time that a container gets to stop.
+/// How long the engine may take to answer, beyond the time that a container gets to stop. Then the operation fails.
 pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 /// How often a child reads the state of its object without having received an event.
 pub(crate) const INSPECT_INTERVAL: Duration = Duration::from_secs(5);

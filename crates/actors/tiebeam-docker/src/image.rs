@@ -17,7 +17,7 @@ use self::reference::Reference;
 use crate::engine::{Engine, REQUEST_TIMEOUT};
 use crate::error::{DockerError, ObjectKind};
 
-/// How long a pull may take by default.
+/// How long a pull may take by default. Then the start fails.
 const PULL_TIMEOUT: Duration = Duration::from_secs(15 * 60);
 
 /// How long a registry may take to confirm a digest.

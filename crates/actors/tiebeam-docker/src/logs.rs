@@ -8,8 +8,9 @@ use futures::stream::BoxStream;
 use tiebeam_world::lock;
 use tokio::sync::broadcast;
 
-/// How many lines are kept, and how far a subscriber may lag.
+/// How many lines are kept, and how far a subscriber may lag. The oldest are dropped.
 pub(crate) const LINES_MAX: usize = 1024;
+/// The longest line of output, in bytes. The rest is cut off.
 const LINE_BYTES_MAX: usize = 4096;
 
 /// One line of a container's output.

@@ -19,7 +19,7 @@ pub const MESSAGE_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// The highest size limit. Text that is mistaken for the length of a frame exceeds it, even if it begins with a tab.
 const MESSAGE_BYTES_LIMIT_MAX: usize = 128 * 1024 * 1024;
 
-/// The default number of calls in flight.
+/// The default number of calls in flight. Further ones wait.
 const CALLS_MAX: usize = 1024;
 
 pub(crate) type Redact = Arc<dyn Fn(String) -> String + Send + Sync>;

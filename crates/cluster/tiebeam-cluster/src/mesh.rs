@@ -42,7 +42,7 @@ use self::rejection::Rejection;
 use crate::node::Node;
 
 /// The maximum number of connected administrators. They are not members: they don't replace each other's connections,
-/// and don't gossip.
+/// and don't gossip. Further ones are refused.
 pub(crate) const ADMINS_MAX: usize = 64;
 
 /// Held while the connection to one peer is chosen or ended, so that the two never overlap.

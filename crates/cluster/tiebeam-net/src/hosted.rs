@@ -16,10 +16,10 @@ use x509_parser::prelude::{FromDer as _, X509Certificate};
 use crate::certificate::LeafCertificate;
 use crate::identity::Identity;
 
-/// The most nodes that one node hosts at a time. Each has a slot, from 1.
+/// The most nodes that one node hosts at a time. Each has a slot, from 1. A further instance fails.
 pub const SLOTS_MAX: u64 = 99;
 
-/// The highest id of a host. It is part of a name, which has 16 bytes.
+/// The highest id of a host. It is part of a name, which has 16 bytes. Hosted nodes fail on a host with a higher id.
 pub const HOST_ID_MAX: u64 = 999_999_999;
 
 /// The digits of a hosted node's id are a 9, the host's id, and the slot.

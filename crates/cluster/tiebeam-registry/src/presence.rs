@@ -27,7 +27,7 @@ pub trait PresenceContext: NodeContext {
     }
 }
 
-/// The maximum size of the encoded metadata of one entry.
+/// The maximum size of the encoded metadata of one entry. A larger one is refused.
 pub const METADATA_BYTES_MAX: usize = 4096;
 
 /// Tracks and lists the actors that are present on all connected nodes.

@@ -24,7 +24,7 @@ use crate::visible_entries::{RegistryKey, VisibleEntries};
 
 /// How far the timestamps of other nodes may be ahead of the wall clock.
 const DRIFT_MAX: Duration = Duration::from_secs(1);
-/// The maximum size of a registered name in bytes.
+/// The maximum size of a registered name in bytes. A longer one is refused.
 pub const NAME_BYTES_MAX: usize = 255;
 
 /// Defines the entries of a registry.

@@ -21,7 +21,7 @@ use tokio::sync::Semaphore;
 use crate::context::{NodeContext, spawn};
 use crate::request::{PeerIdentity, RequestError};
 
-/// The maximum number of calls and casts that run on a node concurrently.
+/// The maximum number of calls and casts that run on a node concurrently. Further calls fail as overloaded.
 pub const RUNNING_MAX: usize = 1024;
 /// The version byte of all messages.
 pub(crate) const VERSION: u8 = 1;

@@ -13,7 +13,7 @@ use crate::balancer::InstanceName;
 use crate::check::Check;
 use crate::health::{Condition, Health};
 
-/// The maximum number of instances that one node registers.
+/// The maximum number of instances that one node registers. Further ones are refused.
 pub const INSTANCES_MAX: usize = 1_000;
 /// The maximum number of checks of an instance.
 pub const CHECKS_MAX: usize = 8;

@@ -30,10 +30,10 @@ use tokio::sync::watch;
 
 use self::replica::{EntryValue, Key, Replica, ReplicaActor};
 
-/// The maximum number of entries of all collections whose names have the same hash modulo 64.
+/// The maximum number of entries of all collections whose names have the same hash modulo 64. More are refused.
 pub const SHARED_ENTRIES_MAX: usize = 100_000;
 
-/// The maximum size of an entry in bytes, including its name and the name of its collection.
+/// The maximum size of an entry in bytes, including its name and the name of its collection. A larger one is refused.
 pub const SHARED_ENTRY_BYTES_MAX: usize = 64 * 1024;
 
 /// Why shared data was not changed.

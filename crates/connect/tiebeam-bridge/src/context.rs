@@ -13,7 +13,7 @@ use tokio::sync::watch;
 use crate::progress::Progress;
 use crate::secrets::Secrets;
 
-/// How long a bridge that is stopped may take for its records in progress.
+/// How long a bridge that is stopped may take for its records in progress. Then it stops waiting for them.
 pub const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The node's side of a bridge. Cheap to clone.

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-/// The most rows of one result.
+/// The most rows of one result. A query with more fails.
 pub const ROWS_MAX: usize = 100_000;
 
-/// The most bytes of one result, as JSON.
+/// The most bytes of one result, as JSON. A query with more fails.
 pub const RESULT_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 /// The deepest nesting of lists and maps in a parameter.
@@ -17,7 +17,7 @@ pub const ATTEMPTS_MAX: u32 = 12;
 /// The most connections that a database's setting may allow to each node.
 pub const CONNECTIONS_MAX: u32 = 1_000;
 
-/// The most calls that wait for a connection to one database.
+/// The most calls that wait for a connection to one database. Further ones are refused.
 pub const WAITING_MAX: u32 = 10_000;
 
 /// The longest timeout of a call.

@@ -8,7 +8,7 @@ use tiebeam_bridge::InvalidBridge;
 
 use crate::tls::Tls;
 
-/// How long the broker may take to answer, unless another limit is set.
+/// How long the broker may take to answer, unless another limit is set. Then the operation fails.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// How to connect to a virtual host of RabbitMQ.

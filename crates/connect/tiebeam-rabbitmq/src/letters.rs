@@ -6,7 +6,7 @@ use tiebeam_topics::batch::{BatchBuilder, LARGE_BATCH_BYTES_MAX, Record};
 /// The largest batch whose record leaves room for the headers that a dead letter adds.
 const WHOLE_BYTES_MAX: usize = LARGE_BATCH_BYTES_MAX - 4 * 1024;
 
-/// The size of the parts of a larger body.
+/// The size of the parts of a larger body. Each part becomes a dead letter of its own.
 const PART_BYTES: usize = 15 * 1024 * 1024;
 
 /// Numbers the parts, such as `1/2`.

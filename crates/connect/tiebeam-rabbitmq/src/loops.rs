@@ -14,7 +14,7 @@ use crate::message::MESSAGE_ID;
 
 pub(crate) const VIA: &str = "tiebeam-via";
 
-/// The most places in the header. Older ones are dropped.
+/// The most places in the header. Older ones are dropped. A longer loop isn't recognised.
 const PLACES_MAX: usize = 32;
 
 /// The longest place that can be a bridge.

@@ -8,7 +8,8 @@ use std::time::Duration;
 
 use tiebeam_wire::Instant;
 
-/// The refusals after which a message is rejected, or waits until the length of its only queue changes.
+/// The refusals after which a message is rejected, or waits until the length of its only queue changes. A rejected
+/// message becomes a dead letter.
 const REFUSALS_MAX: u32 = 8;
 
 /// The pause before the second attempt at a queue whose length stays the same. Each further one is four times as long.

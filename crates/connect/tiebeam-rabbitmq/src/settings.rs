@@ -12,10 +12,13 @@ use crate::import::Import;
 use crate::message::{ROUTING_KEY, short_string};
 
 /// The messages that a consumer holds at most, unless another limit is set. RabbitMQ's shovel has the same default.
+/// Further ones stay at the broker.
 const PREFETCH: u16 = 1_000;
 
-/// The messages among which duplicates are recognised, unless another number is set.
+/// The messages among which duplicates are recognised, unless another number is set. A duplicate of an older message is
+/// stored again.
 const WINDOW: usize = 100_000;
+/// The highest `duplicate_window` of a bridge. A higher number is refused.
 const WINDOW_MAX: usize = 2_000_000;
 
 const TIMEOUTS: RangeInclusive<TimeSpan> = TimeSpan::from_secs(3)..=TimeSpan::from_secs(600);

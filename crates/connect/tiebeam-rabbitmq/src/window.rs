@@ -16,7 +16,7 @@ use tiebeam_topics::partition::Isolation;
 
 use crate::message::{BRIDGE, MESSAGE_ID, ROUTING_KEY};
 
-/// How much of a topic is read at most to recover the window.
+/// How much of a topic is read at most to recover the window. A duplicate of an older message is stored again.
 const RECOVERY_BYTES_MAX: usize = 1 << 30;
 
 /// About how much of a partition is read in one step backwards.

@@ -10,13 +10,13 @@ use tiebeam_topics::{Offset, ReadError, ReadOptions, Start, Topics};
 use crate::rule::{Input, Rule};
 use crate::stored::source_topics;
 
-/// The number of records of one test.
+/// The number of records of one test. A higher number is refused.
 const RECORDS_MAX: usize = 100;
 
 /// The number of recent records that a test takes by default.
 const RECORDS_DEFAULT: usize = 10;
 
-/// The number of recent events among which a test looks for those of the route's kinds.
+/// The number of recent events among which a test looks for those of the route's kinds. Older ones aren't found.
 const EVENTS_SEARCHED: usize = 10_000;
 
 /// The size of the records that a test reads from a topic, in bytes.

@@ -32,7 +32,8 @@ use crate::throttle::{PAUSE_MAX, Throttle};
 /// The pauses while the routes can't be read, or a group can't be joined.
 const RETRY: Backoff = Backoff { first: Duration::from_millis(100), max: Duration::from_secs(5) };
 
-/// How long records in progress may take after their route was changed or deleted.
+/// How long records in progress may take after their route was changed or deleted. Then the route stops waiting for
+/// them.
 pub(crate) const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The group's timeout exceeds the route's by this, so that the route notices its timeouts and reports them.

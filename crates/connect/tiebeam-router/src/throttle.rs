@@ -8,7 +8,8 @@ use tiebeam_world::{lock, now};
 
 use crate::targets::SendError;
 
-/// The longest pause, and how long one attempt of a record waits through pauses before it fails.
+/// The longest pause, and how long one attempt of a record waits through pauses before it fails. The record is tried
+/// again later.
 pub(crate) const PAUSE_MAX: Duration = Duration::from_secs(900);
 
 /// The shortest pause. A target may ask for none, or name a time that has passed on this node's clock.

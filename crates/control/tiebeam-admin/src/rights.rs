@@ -13,7 +13,7 @@ use crate::call::Call;
 use crate::operation_set::Operations;
 use crate::problem::Problem;
 
-/// The longest password, in bytes.
+/// The longest password, in bytes. A longer one is refused.
 const PASSWORD_BYTES_MAX: usize = 1_024;
 
 /// Returns the operations on users, ACLs and quotas.

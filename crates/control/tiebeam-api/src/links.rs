@@ -7,7 +7,7 @@ use std::fmt;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// The most nodes that a matrix for people shows.
+/// The most nodes that a matrix for people shows. A larger cluster gets a list of the links that are relayed or broken.
 const NODES_SHOWN_MAX: usize = 12;
 
 /// The links between all nodes, as gossip has told one node.

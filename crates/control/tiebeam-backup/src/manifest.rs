@@ -25,7 +25,7 @@ const VERSION: u8 = 1;
 const ENCRYPTED_VERSION: u8 = 2;
 /// The summary and its hash end within this many bytes.
 pub(crate) const HEAD_BYTES_MAX: usize = 16 * 1024;
-/// The largest contents before compression: about five million pieces.
+/// The largest contents before compression: about five million pieces. A backup with more fails.
 const CONTENTS_BYTES_MAX: usize = 512 * 1024 * 1024;
 
 /// The pieces of one source, by name.

@@ -18,7 +18,7 @@ use crate::verify::damage;
 
 /// The source that can restore a single topic.
 const TOPICS: &str = "topics";
-/// How many unfinished restores of topics are remembered.
+/// How many unfinished restores of topics are remembered. The oldest is forgotten.
 const UNFINISHED_MAX: usize = 100;
 
 /// One attempt of a restore.

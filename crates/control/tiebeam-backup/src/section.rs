@@ -12,7 +12,7 @@ use crate::store::MemoryStore;
 
 /// The shortest time between scheduled backups.
 const INTERVAL_MS_MIN: u64 = 1_000;
-/// The largest number of backups that can be kept by count.
+/// The largest number of backups that can be kept by count. A higher number is refused.
 const KEEP_MAX: u32 = 10_000;
 /// What errors show in the place of a value that may contain a secret.
 const HIDDEN: &str = "(secret)";

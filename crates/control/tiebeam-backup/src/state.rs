@@ -18,7 +18,7 @@ const RUNNING: &str = "tiebeam/backup/running";
 
 /// How soon the job of a node that has died counts as interrupted.
 const LEASE_TTL: Duration = Duration::from_secs(15);
-/// How many jobs are remembered.
+/// How many jobs are remembered. The oldest is forgotten.
 const JOBS_MAX: usize = 50;
 /// The longest time until the schedule tries again after a failure.
 const RETRY_MS_MAX: u64 = 60_000;

@@ -25,10 +25,12 @@ pub const INTERVAL: Duration = Duration::from_secs(5);
 /// The longest time over which a rate is computed. After a longer pause, charts have a gap.
 pub(crate) const PAUSE_MAX: Duration = Duration::from_secs(30);
 
-/// The most nodes of a cluster that is sampled while nobody looks.
+/// The most nodes of a cluster that is sampled while nobody looks. Beyond that, charts are recorded only while a page
+/// is open.
 const UNWATCHED_NODES_MAX: usize = 12;
 
-/// The most replicas of a cluster that is sampled while nobody looks.
+/// The most replicas of a cluster that is sampled while nobody looks. Beyond that, charts are recorded only while a
+/// page is open.
 const UNWATCHED_REPLICAS_MAX: usize = 1_000;
 
 /// The figure that counts the Raft groups with any problem.

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use tiebeam_world::lock;
 use tokio::sync::{Notify, oneshot, watch};
 
-/// The most events that wait in one buffer.
+/// The most events that wait in one buffer. The oldest are dropped.
 pub const BUFFER_EVENTS_MAX: usize = 100_000;
 
 /// The most bytes of events that wait in one buffer.

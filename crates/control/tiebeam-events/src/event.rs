@@ -4,10 +4,10 @@ use serde::Serialize;
 /// The largest event, in bytes of JSON.
 pub const EVENT_BYTES_MAX: usize = 256 * 1024;
 
-/// The longest kind, in bytes.
+/// The longest kind, in bytes. A longer one is refused.
 pub const KIND_BYTES_MAX: usize = 128;
 
-/// The longest correlation id, in bytes.
+/// The longest correlation id, in bytes. A longer one is refused.
 pub const CORRELATION_BYTES_MAX: usize = 1_024;
 
 /// The first words of the kinds that only the cluster records.
@@ -78,7 +78,8 @@ pub enum InvalidEvent {
     TooLarge(usize),
 }
 
-/// The deepest nesting of an event's details. Readers of JSON refuse more than 128 levels, and pages add a few.
+/// The deepest nesting of an event's details. Readers of JSON refuse more than 128 levels, and pages add a few. Deeper
+/// nesting is refused.
 const DEPTH_MAX: usize = 100;
 
 /// The end of the year 9999. A time in microseconds lies beyond it, and would be among the newest of every query.

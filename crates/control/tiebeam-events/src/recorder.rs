@@ -11,7 +11,8 @@ use tokio::sync::oneshot;
 use crate::buffer::{Buffer, Pending};
 use crate::event::{EVENT_BYTES_MAX, Event, InvalidEvent};
 
-/// The longest wait for an event to be stored. A failover takes less time.
+/// The longest wait for an event to be stored. A failover takes less time. Then the call fails, but the node goes on
+/// trying.
 pub const STORE_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The longest time for which an audit entry delays the answer to its request.

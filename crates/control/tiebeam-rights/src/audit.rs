@@ -7,7 +7,7 @@ use futures::future::BoxFuture;
 use tiebeam_api::AuditEntry;
 use tiebeam_world::lock;
 
-/// The newest changes that a node remembers, and the newest refusals.
+/// The newest changes that a node remembers, and the newest refusals. The oldest are dropped.
 const ENTRIES_MAX: usize = 1_000;
 
 /// Takes the changes and the refusals of a listener.

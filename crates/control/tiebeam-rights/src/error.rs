@@ -19,7 +19,7 @@ pub enum RightsError {
     Store(#[from] KvError),
 }
 
-/// The longest name of a user or of a client, in bytes.
+/// The longest name of a user or of a client, in bytes. A longer one is refused.
 const NAME_BYTES_MAX: usize = 255;
 
 /// Checks the name of a user or a client, which becomes part of a key and of log lines.

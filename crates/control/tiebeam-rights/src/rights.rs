@@ -21,13 +21,14 @@ use crate::quota::{Balances, Direction, Meter};
 use crate::user::User;
 use crate::{acl, quota};
 
-/// The most users, the most users with ACLs, and the most quotas. Every node has all of them in memory.
+/// The most users, the most users with ACLs, and the most quotas. Every node has all of them in memory. Further ones
+/// are refused.
 const ENTRIES_MAX: usize = 10_000;
 
 /// The most names of deleted users that the cluster remembers. Beyond that it forgets the oldest.
 const DELETED_USERS_MAX: usize = 10_000;
 
-/// The most ACLs that name one user. Each check reads all of them.
+/// The most ACLs that name one user. Each check reads all of them. Further ones are refused.
 const USER_ACLS_MAX: usize = 5_000;
 
 /// The pause after the rights could not be read.

@@ -12,7 +12,7 @@ use tiebeam_api::UnansweredNode;
 use tiebeam_api::node_name::{AmbiguousName, NamedNode, find_node};
 use tiebeam_cluster::{Cluster, Member, PeerIdentity, RequestError, Service};
 
-/// How long a node may take to answer.
+/// How long a node may take to answer. A slower one is named as missing.
 pub const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The reason for a node that doesn't have the service.

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use tiebeam_http::otlp::hide_secret_url;
 use tiebeam_subsystem::{InvalidValue, Section};
 
-/// The longest time for which a node can keep samples: a week.
+/// The longest time for which a node can keep samples: a week. A longer one is refused.
 pub(crate) const RETENTION_MS_MAX: u64 = 7 * 24 * 3_600_000;
 
 /// The samples that a node keeps of its metrics, and their export.

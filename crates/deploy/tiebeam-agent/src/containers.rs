@@ -21,7 +21,8 @@ use crate::instance::Instance;
 use crate::launch::{Launch, Started, backend};
 use crate::variables::Variables;
 
-/// The most processes and threads of a container, so that one can't use up those of the machine.
+/// The most processes and threads of a container, so that one can't use up those of the machine. The container can't
+/// start more.
 const PROCESSES_MAX: u32 = 4096;
 
 /// The pause between two measurements, each of which takes the engine one or two seconds.

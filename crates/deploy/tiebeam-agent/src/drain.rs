@@ -7,13 +7,16 @@ use tiebeam_world::{now, timeout};
 
 use crate::instance::Instance;
 
-/// The longest time for which a stop waits for a call that is within its deadline.
+/// The longest time for which a stop waits for a call that is within its deadline. The instance is stopped after
+/// `update.stop_timeout` more.
 const ANSWER_WAIT_MAX: Duration = Duration::from_secs(3600);
 
-/// The longest time for which a stop waits for an upload or a download, unless `update.stop_timeout` is longer.
+/// The longest time for which a stop waits for an upload or a download, unless `update.stop_timeout` is longer. Then
+/// the instance is stopped.
 const TRANSFER_WAIT_MAX: Duration = Duration::from_secs(300);
 
 /// The same for an instance whose successor can't start meanwhile, so that one slow client keeps all others waiting.
+/// Then the instance is stopped.
 const BLOCKING_TRANSFER_WAIT_MAX: Duration = Duration::from_secs(30);
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);

@@ -16,7 +16,7 @@ use tiebeam_world::{error_chain, sleep, timeout};
 
 use crate::instance::{Instance, Phase};
 
-/// The largest state, which one transaction must hold.
+/// The largest state, which one transaction must hold. A larger one is lost, and the node records `actor.state-lost`.
 const STATE_BYTES_MAX: usize = 15 * 1024 * 1024;
 
 /// How long an exported state waits for the key store, beyond `update.stop_timeout`. A failover takes less time.

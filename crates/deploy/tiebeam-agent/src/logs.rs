@@ -7,6 +7,7 @@ use tiebeam_deployments::{Assignment, LOG_LINES_MAX, LogLine, LogRequest};
 /// The limits of one instance's output. The oldest lines are dropped.
 const LINES_MAX: usize = 1_000;
 const BYTES_MAX: usize = 256 * 1024;
+/// The longest line of output, in bytes. The rest is cut off.
 const LINE_BYTES_MAX: usize = 4096;
 
 /// The most buffers. The one that was written least recently is dropped.

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use tiebeam_deployments::Allowed;
 use tiebeam_subsystem::{InvalidValue, Section};
 
-/// The most patterns in an allow list. Each report repeats them.
+/// The most patterns in an allow list. Each report repeats them. More are refused.
 const PATTERNS_MAX: usize = 256;
 /// The longest pattern in an allow list.
 const PATTERN_BYTES_MAX: usize = 1024;

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::report::Report;
 
-/// The most lines in the answer to a [`LogRequest`].
+/// The most lines in the answer to a [`LogRequest`]. A higher number is refused.
 pub const LOG_LINES_MAX: u32 = 1_000;
 
 /// A request to the orchestrator. Its answer is empty; any other node answers with an error.

@@ -10,7 +10,7 @@ use tar::{Archive, Builder, Entry, EntryType, Header};
 
 use crate::excludes::Excludes;
 
-/// The most files, directories and links in an archive.
+/// The most files, directories and links in an archive. More are refused.
 const ENTRIES_MAX: u64 = 1_000_000;
 /// The largest size of all files of an archive together.
 const UNPACKED_BYTES_MAX: u64 = 16 * 1024 * 1024 * 1024;

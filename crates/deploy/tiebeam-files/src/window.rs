@@ -7,7 +7,7 @@ use futures::future::try_join_all;
 use tiebeam_world::{lock, std_now};
 use tokio::sync::{Semaphore, SemaphorePermit};
 
-/// The most parts of an archive that one upload or download holds in memory at a time.
+/// The most parts of an archive that one upload or download holds in memory at a time. Further parts wait.
 pub const PARTS_IN_FLIGHT_MAX: usize = 4;
 
 /// Admits as many requests at a time as the link answers quickly, in the order in which they ask.

@@ -10,7 +10,8 @@ pub(crate) const VERSION: u8 = 1;
 /// The maximum size of the body of a request or a response. With its headers it fits into a message between nodes.
 pub const BODY_BYTES_MAX: usize = 15 * 1024 * 1024;
 
-/// The maximum size of the path and the headers of a request. Hyper reads less than that of a response's head.
+/// The maximum size of the path and the headers of a request. Hyper reads less than that of a response's head. A larger
+/// one is refused.
 pub(crate) const HEAD_BYTES_MAX: usize = 512 * 1024;
 
 type Headers = Vec<(String, Bytes)>;

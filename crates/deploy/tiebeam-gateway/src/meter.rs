@@ -14,7 +14,7 @@ use crate::message::Failure;
 const CALLS_MAX: u64 = 1024;
 
 /// The maximum number of proxied requests, WebSockets and TCP connections at one instance. Each takes one of Linux's
-/// 28,232 ephemeral ports.
+/// 28,232 ephemeral ports. Further ones go to another instance, or wait.
 const STREAMS_MAX: u64 = 25_000;
 
 /// How long answers of unknown length may pause, and still count as transfers.

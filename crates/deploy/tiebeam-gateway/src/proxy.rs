@@ -38,7 +38,8 @@ use crate::upload::Upload;
 /// The header by which clients tell an error of the gateway from a response of the instance.
 pub(crate) const ERROR_HEADER: &str = "tiebeam-error";
 
-/// The largest body that is read before an instance is selected, so that the request can be repeated.
+/// The largest body that is read before an instance is selected, so that the request can be repeated. A larger one
+/// streams, and isn't repeated once an instance has begun to read it.
 const REPEATABLE_BYTES_MAX: u64 = 64 * 1024;
 
 impl DeploymentClient {

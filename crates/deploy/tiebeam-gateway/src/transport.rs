@@ -32,7 +32,8 @@ const NODE_CALLS_MAX: usize = 640;
 const SHORT_BYTES_MAX: usize = 32 * 1024;
 const LONG_CALL_WEIGHT: u32 = 5;
 
-/// The most memory that a node holds for large HTTP requests to instances that take only whole bodies.
+/// The most memory that a node holds for large HTTP requests to instances that take only whole bodies. Further requests
+/// get the status 503.
 const BODY_MEMORY_BYTES_MAX: usize = 1024 * 1024 * 1024;
 
 #[derive(Debug)]

@@ -6,7 +6,7 @@ use tiebeam_resilience::Backoff;
 use tiebeam_wire::Instant;
 use tiebeam_world::{now, sleep};
 
-/// How often a request is repeated without progress.
+/// How often a request is repeated without progress. Then the load fails.
 const RETRIES_MAX: u32 = 5;
 
 const PAUSE: Backoff = Backoff { first: Duration::from_millis(500), max: Duration::from_secs(4) };

@@ -15,7 +15,7 @@ use tiebeam_wire::Instant;
 
 use self::speed::Speed;
 
-/// The number of requests that wait on each path.
+/// The number of requests that wait on each path. Further ones are refused.
 pub(crate) const REQUESTS_MAX: usize = 4_096;
 
 /// The time that a batch should take at most, since a request that arrives meanwhile must wait for it.

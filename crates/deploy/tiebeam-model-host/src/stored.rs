@@ -8,7 +8,7 @@ use tiebeam_models::{ModelError, ModelErrorKind};
 use tiebeam_wire::ClusterVersion;
 use tiebeam_world::error_chain;
 
-/// The number of models of a cluster.
+/// The number of models of a cluster. Further ones are refused.
 const MODELS_MAX: usize = 1_000;
 
 pub(crate) static MODELS: Kind = Kind::new("model", "models", ClusterVersion::V3, inspect)

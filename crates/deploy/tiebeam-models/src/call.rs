@@ -18,7 +18,7 @@ use crate::locations::{Entry, Locations};
 use crate::protocol::{CallHead, Location, Priority};
 use crate::request::{Endpoint, Request};
 
-/// The longest time that a request may have, and the default on the slow path.
+/// The longest time that a request may have, and the default on the slow path. A longer one is refused.
 const TIMEOUT_MAX: Duration = Duration::from_secs(3_600);
 
 /// The pauses before a request looks for a replica again.

@@ -21,7 +21,7 @@ const REPLY_TIMEOUT: Duration = POLL_INTERVAL.saturating_add(Duration::from_secs
 /// those of keys and topics.
 const NODE_CALLS_MAX: usize = 768;
 
-/// How many of those may be for one path of one model.
+/// How many of those may be for one path of one model. Further ones wait.
 const MODEL_CALLS_MAX: usize = 256;
 
 /// Limits the calls to each node. Cheap to clone.

@@ -31,10 +31,11 @@ const RESULTS_TOPIC: &str = InternalTopic::MODEL_RESULTS;
 pub const RETENTION: Duration = Duration::from_hours(7 * 24);
 const RETENTION_MS: i64 = RETENTION.as_millis() as i64;
 
-/// The number of a model's jobs that are kept. Each has a key, and keys are in the memory of the cores.
+/// The number of a model's jobs that are kept. Each has a key, and keys are in the memory of the cores. Further ones
+/// are refused.
 const JOBS_MAX: u64 = 1_000_000;
 
-/// The largest result of a job.
+/// The largest result of a job. A larger one fails the job.
 const RESULT_BYTES_MAX: usize = 15 * 1024 * 1024;
 /// The largest batch in a topic of jobs or results. It has room for the largest result and its headers.
 const BATCH_BYTES_MAX: usize = RESULT_BYTES_MAX + 64 * 1024;

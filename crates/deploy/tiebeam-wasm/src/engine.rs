@@ -19,14 +19,15 @@ const IDLE_TICKS: u32 = 50;
 /// A resting clock still ticks this often, in case a thread was suspended just after it had asked for ticks.
 const RESTING_TICK: Duration = Duration::from_secs(1);
 
-/// The native stack of a handler. The node's own functions get as much again.
+/// The native stack of a handler. The node's own functions get as much again. An actor that needs more crashes.
 const STACK_BYTES: usize = 512 * 1024;
 
 /// The memory mappings of one sandbox at most, and those that are left to the rest of the process.
 const MAPPINGS_EACH: usize = 6;
 const MAPPINGS_RESERVED: usize = 4096;
 
-/// The sandboxes whose address space a process has.
+/// The sandboxes whose address space a process has. Further actors don't start. A `vm.max_map_count` below 724,096
+/// allows fewer.
 const SANDBOXES_MAX: usize = 120_000;
 
 pub(crate) struct Engine {

@@ -6,10 +6,10 @@ use std::sync::Arc;
 use tiebeam_kv_client::KvError;
 use tiebeam_wire::UpgradeNeeded;
 
-/// The largest number of caches on a node.
+/// The largest number of caches on a node. Further ones are refused.
 pub const CACHES_MAX: usize = 1_000;
 
-/// The longest name of a cache, in bytes.
+/// The longest name of a cache, in bytes. A longer one is refused.
 pub const NAME_BYTES_MAX: usize = 128;
 
 /// The reason why a cache can't be opened. The same call would fail again.

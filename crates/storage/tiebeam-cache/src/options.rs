@@ -2,13 +2,15 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The bytes that each entry counts in addition to its value: its key's digest and the cache's bookkeeping.
+/// The bytes that each entry counts in addition to its value: its key's digest and the cache's bookkeeping. A cache
+/// with a smaller `bytes_max` is refused.
 pub const ENTRY_OVERHEAD_BYTES: u64 = 400;
 
 /// The longest time in [`CacheOptions`], ten years.
 pub const DURATION_MAX: Duration = Duration::from_secs(10 * 365 * 24 * 60 * 60);
 
-/// The lowest [`CacheOptions::staleness_max`]. A node confirms once a second that it has missed no invalidation.
+/// The lowest [`CacheOptions::staleness_max`]. A node confirms once a second that it has missed no invalidation. A
+/// lower value can't be set.
 pub const STALENESS_MIN: Duration = Duration::from_secs(2);
 
 /// The default of [`CacheOptions::staleness_max`]. A failover takes less time.

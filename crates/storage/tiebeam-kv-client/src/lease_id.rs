@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 pub const LEASE_MIN: Duration = Duration::from_secs(1);
 /// The longest TTL: one day. The store refuses to grant a longer one.
 pub const LEASE_MAX: Duration = Duration::from_secs(24 * 60 * 60);
-/// The largest number of leases in a store.
+/// The largest number of leases in a store. Further ones are refused.
 pub const LEASES_MAX: usize = 500_000;
 
 /// Identifies a lease. Ids are never reused.

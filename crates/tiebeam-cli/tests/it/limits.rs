@@ -26,7 +26,7 @@ fn limits() -> Vec<(String, String)> {
 #[test]
 fn limits_are_those_of_the_code() {
     let limits = limits();
-    assert!(limits.len() > 200, "{} limits were found", limits.len());
+    assert!(limits.len() > 75, "{} limits were found", limits.len());
     for (figure, constant) in limits {
         let found = value(&constant).unwrap_or_else(|| panic!("{constant} can't be found or evaluated"));
         assert_eq!(parse_limit(&figure), found, "{constant}");

@@ -9,7 +9,7 @@ use tiebeam_events::{CORRELATION_BYTES_MAX, check_kind};
 
 use crate::error::QueryError;
 
-/// The most kinds in one query.
+/// The most kinds in one query. More are refused.
 const KINDS_MAX: usize = 100;
 
 /// The conditions that an event must all meet.

@@ -14,7 +14,7 @@ use tiebeam_units::Moment;
 use self::sentence::sentence;
 use crate::Events;
 
-/// The size up to which the page has the whole data of an event.
+/// The size up to which the page has the whole data of an event. Larger data isn't shown in full.
 const DATA_BYTES_MAX: usize = 16 * 1024;
 
 /// The fields of the filter: parameter, label and example.

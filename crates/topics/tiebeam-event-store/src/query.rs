@@ -16,9 +16,10 @@ use crate::scan::Scan;
 use crate::topics::{EventTopics, Source};
 
 const PAGE_EVENTS_DEFAULT: usize = 100;
+/// The most events that a query may ask for in one page. A higher number is refused.
 const PAGE_EVENTS_MAX: usize = 10_000;
 
-/// A page gets no further events when it has this many bytes.
+/// A page gets no further events when it has this many bytes. Its cursor leads to the rest.
 const PAGE_BYTES_MAX: usize = 4 * 1024 * 1024;
 
 /// A query returns a short page after this time. Only events that no index covers take that long.

@@ -17,7 +17,7 @@ use crate::topics::{EventTopics, Source};
 /// The shortest time between two reports of dropped events during one overflow.
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 
-/// How long a stopping node waits for its events to be stored.
+/// How long a stopping node waits for its events to be stored. Then it stops anyway.
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The same for the cluster's own events on a core. It stores its spool at its next start, which an edge may not have.

@@ -29,13 +29,15 @@ use crate::topic_ids::TopicNames;
 /// room.
 const REQUEST_MEMORY_BYTES_MAX: usize = 64 * 1024 * 1024;
 
-/// Memory for the records of all answers together, in bytes, while they are read.
+/// Memory for the records of all answers together, in bytes, while they are read. Further requests wait.
 const FETCH_MEMORY_BYTES_MAX: usize = 64 * 1024 * 1024;
 
-/// Memory for handling the entries of large requests, of all connections together, in bytes.
+/// Memory for handling the entries of large requests, of all connections together, in bytes. Further such requests
+/// wait.
 const ENTRY_MEMORY_BYTES_MAX: usize = 256 * 1024 * 1024;
 
-/// Memory for the decompressed records of all requests together, in bytes, until they are stored.
+/// Memory for the decompressed records of all requests together, in bytes, until they are stored. Further requests
+/// wait.
 const UNPACK_MEMORY_BYTES_MAX: usize = 256 * 1024 * 1024;
 
 /// The most fetches that wait for a record at another node. Each takes one of the few requests that a node may have in

@@ -28,7 +28,7 @@ use crate::tls::ClientCertificate;
 pub const REQUEST_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 /// The largest request before the client has signed in, in bytes. All such connections together can't take the memory
-/// that the others need.
+/// that the others need. A larger request ends its connection.
 const SIGN_IN_BYTES_MAX: usize = 32 * 1024;
 
 /// How many requests of a connection are read ahead. The client waits with further ones.

@@ -56,10 +56,11 @@ const SESSION_TIMEOUT_MIN: Duration = Duration::from_secs(1);
 /// The longest session timeout that a member may ask for.
 const SESSION_TIMEOUT_MAX: Duration = Duration::from_mins(30);
 
-/// The most assignment strategies of a member.
+/// The most assignment strategies of a member. A member with more is refused.
 const PROTOCOLS_MAX: usize = 32;
 
-/// The most bytes in the names and metadata of a member's assignment strategies together.
+/// The most bytes in the names and metadata of a member's assignment strategies together. A member with more is
+/// refused.
 const PROTOCOLS_BYTES_MAX: usize = 1024 * 1024;
 
 /// From this version on, a new member gets an id and joins a second time with it.

@@ -17,7 +17,7 @@ use tiebeam_world::error_chain;
 
 use crate::staging::staged::STAGING_BYTES;
 
-/// The most bytes that the batches for a partition in one request may decompress to.
+/// The most bytes that the batches for a partition in one request may decompress to. More are refused.
 pub(crate) const UNCOMPRESSED_BYTES_MAX: usize = 32 * 1024 * 1024;
 
 /// The batch format of Kafka 0.11 and newer.

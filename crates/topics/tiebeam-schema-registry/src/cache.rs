@@ -27,7 +27,7 @@ const CACHED_FOR: Duration = Duration::from_secs(5);
 /// How long a writer waits for the key store if it knows the version from before.
 const RENEWAL_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The most schemas that one schema refers to, also indirectly.
+/// The most schemas that one schema refers to, also indirectly. More are refused.
 pub(crate) const REFERENCES_MAX: usize = 100;
 
 /// The size of converted records at which a conversion stops. One record has at most half of it.

@@ -3,6 +3,9 @@
 //! Clients and records may still have ids that a recovery or a restore has lost. So each high id belongs to a time, and
 //! isn't given out before it. After a loss, ids continue from the time of the new epoch, which no earlier one has
 //! reached.
+//!
+//! Two restored clusters that run side by side are separate registries. The earlier one can reach the ids of the later
+//! one, after 7,200 new schemas for each hour between the restores.
 
 use std::time::Duration;
 
@@ -17,7 +20,7 @@ const STEP_MS: u64 = 500;
 /// The highest id that an epoch continues from, in 2057. The rest of the 31 bits of clients' ids is left for counting
 /// on.
 const EPOCH_ID_MAX: u32 = 2_000_000_000;
-/// The highest id that can be imported. It leaves the same room.
+/// The highest id that can be imported. It leaves the same room. A higher number is refused.
 pub(crate) const IMPORTED_ID_MAX: u32 = 2_000_000_000;
 
 /// How many ids are skipped after a loss if a clock is or was wrong.

@@ -20,7 +20,7 @@ use tiebeam_kv::{Kv, Op, Pair, Revision};
 
 use crate::error::Error;
 
-/// The longest name of a subject, in bytes.
+/// The longest name of a subject, in bytes. A longer one is refused.
 const SUBJECT_BYTES_MAX: usize = 500;
 
 /// A schema as it was first registered.

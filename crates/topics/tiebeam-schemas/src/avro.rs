@@ -18,6 +18,7 @@ use crate::error::{InvalidSchema, Mismatch, not_json};
 use crate::source::Source;
 
 /// The most text in all references of a schema, in bytes. The parser keeps a copy of a type for each level around it.
+/// More are refused.
 const REFERENCED_BYTES_MAX: usize = 2 * 1024 * 1024;
 
 #[derive(Debug)]

@@ -8,7 +8,8 @@ use crate::source::{Format, Source};
 /// The longest text of a schema, in bytes.
 const TEXT_BYTES_MAX: usize = 512 * 1024;
 
-/// The largest record that is converted to or from JSON, in bytes. Decoded, it may take 50 times as much memory.
+/// The largest record that is converted to or from JSON, in bytes. Decoded, it may take 50 times as much memory. A
+/// larger one stays as it is.
 const CONVERTED_BYTES_MAX: usize = 4 * 1024 * 1024;
 
 /// The most reasons that a comparison returns.

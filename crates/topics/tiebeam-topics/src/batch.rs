@@ -56,7 +56,8 @@ pub const BATCH_BYTES_MAX: usize = 1024 * 1024;
 pub const LARGE_BATCH_BYTES_MAX: usize = 16_312 * 1024;
 
 /// The largest batch that can be stored and read, in bytes, both compressed and decompressed. It has room for a record
-/// that holds a batch of [`LARGE_BATCH_BYTES_MAX`], as transactions need it.
+/// that holds a batch of [`LARGE_BATCH_BYTES_MAX`], as transactions need it. A larger one is refused, but that of a
+/// Kafka client is split.
 pub const STORED_BATCH_BYTES_MAX: usize = 16_316 * 1024;
 
 /// The most records in a batch; more are refused.

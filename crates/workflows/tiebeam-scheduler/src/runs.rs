@@ -15,13 +15,13 @@ use crate::timetable::{Timetable, format_for_id};
 /// A run is missed if it is noticed later than this. A failover takes less time.
 pub(crate) const MISSED_AFTER: Duration = Duration::from_secs(60);
 
-/// The number of runs of a schedule that wait. Beyond it the oldest one is skipped.
+/// The number of runs of a schedule that wait. Beyond it the oldest one is skipped. A trigger is refused then.
 const WAITING_MAX: usize = 1_000;
 
-/// The number of outcomes that a schedule remembers.
+/// The number of outcomes that a schedule remembers. The oldest is forgotten.
 const RECENT_MAX: usize = 20;
 
-/// The length of a reason, in bytes. A longer one is cut.
+/// The length of a reason, in bytes. A longer one is cut. A longer note of a pause is refused.
 pub(crate) const REASON_BYTES_MAX: usize = 1_024;
 
 /// The number of due times that one call decides on. This bounds its work after a long outage.

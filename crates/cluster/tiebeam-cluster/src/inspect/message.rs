@@ -9,7 +9,7 @@ use tiebeam_views::{ActorEvent, ActorView, CrashView, SupervisedView};
 /// The maximum number of actors in a list.
 pub const ACTORS_MAX: u32 = 1_000;
 
-/// The maximum number of children of supervisors in a list.
+/// The maximum number of children of supervisors in a list. Further ones are shown without their restarts.
 pub const SUPERVISED_MAX: usize = 5_000;
 
 /// The maximum time for which [`Inspect::busiest`](super::Inspect::busiest) observes actors.

@@ -11,7 +11,7 @@ use crate::setting::SECRETS_PREFIX;
 /// The length of a deployment's name.
 pub const NAME_BYTES_MAX: usize = 63;
 
-/// The number of instances of one deployment.
+/// The number of instances of one deployment. A higher number is refused.
 pub const INSTANCES_MAX: u32 = 10_000;
 
 /// The size of a spec in JSON.

@@ -9,7 +9,7 @@ use super::quantity::TimeSpan;
 use super::service::ServiceSpec;
 use super::spec::Protocol;
 
-/// The number of pairs of a host and a path that one version claims.
+/// The number of pairs of a host and a path that one version claims. More are refused.
 const ROUTES_MAX: usize = 1_000;
 
 /// The first segment of the paths that a listener answers itself.

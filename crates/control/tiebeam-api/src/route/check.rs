@@ -10,10 +10,10 @@ use super::spec::{RouteSource, RouteSpec, RouteTarget};
 use crate::deployment::TimeSpan;
 use crate::deployment::check::{InvalidSpec, check_name, check_secret_path, check_size, is_name, read, require};
 
-/// The number of records of one partition that a route sends at a time.
+/// The number of records of one partition that a route sends at a time. A higher number is refused.
 pub const CONCURRENCY_MAX: u32 = 256;
 
-/// The number of further attempts of a record.
+/// The number of further attempts of a record. A higher number is refused.
 pub const RETRIES_MAX: usize = 100;
 
 /// The longest pause and the longest timeout.

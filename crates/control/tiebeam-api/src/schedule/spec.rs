@@ -16,6 +16,7 @@ const EVERY_MAX: TimeSpan = TimeSpan::from_secs(87_660 * 3_600);
 const WORKFLOW_BYTES_MAX: usize = 128;
 
 /// The deepest nesting of an input. Readers of JSON refuse more than 128 levels, and records and answers add a few.
+/// Deeper nesting is refused.
 const INPUT_DEPTH_MAX: usize = 100;
 
 /// Describes a schedule: which workflow it starts, and when.

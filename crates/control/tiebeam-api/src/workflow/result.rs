@@ -6,7 +6,8 @@ use serde_json::Value;
 
 use crate::nesting::has_depth_within;
 
-/// The deepest nesting of a result that is given as a value. A deeper one could make the whole answer unreadable.
+/// The deepest nesting of a result that is given as a value. A deeper one could make the whole answer unreadable. It is
+/// given only as text.
 const DEPTH_MAX: usize = 100;
 
 #[derive(Serialize, Deserialize, JsonSchema)]

@@ -19,7 +19,7 @@ use crate::page_error::PageError;
 use crate::view::View;
 use crate::{problems, resource};
 
-/// The maximum number of resources that are drawn.
+/// The maximum number of resources that are drawn. Flows with problems come first, and a search finds the others.
 const BOXES_MAX: usize = 300;
 
 /// How long the page waits for each kind. In an incident, it draws the kinds that answer.

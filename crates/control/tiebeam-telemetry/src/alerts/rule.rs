@@ -21,9 +21,9 @@ pub(super) const DISABLED: &str = "tiebeam/alerts/disabled";
 
 /// The largest number of alert rules that users add or change.
 pub const RULES_MAX: usize = 500;
-/// The longest name, in bytes.
+/// The longest name, in bytes. A longer one is refused.
 const NAME_BYTES_MAX: usize = 100;
-/// The longest condition, summary and advice, in bytes.
+/// The longest condition, summary and advice, in bytes. A longer one is refused.
 const TEXT_BYTES_MAX: usize = 2_000;
 
 static BUILT_IN: LazyLock<BTreeMap<String, AlertRule>> =

@@ -8,7 +8,7 @@ use tiebeam_api::{Aggregation, MetricView};
 
 use super::error::QueryError;
 
-/// The most values of an answer: its series times their points.
+/// The most values of an answer: its series times their points. More are refused.
 const VALUES_MAX: usize = 100_000;
 
 /// For each point of a series one number, or the counts of all buckets.

@@ -10,7 +10,7 @@ use crate::section::RETENTION_MS_MAX;
 /// The label with the name of the node. A series' own label of that name comes first.
 pub(crate) const NODE_LABEL: &str = "node";
 
-/// The most steps of a range.
+/// The most steps of a range. More are refused.
 const STEPS_MAX: u128 = 1_000;
 
 /// The number of steps of a range, unless the query names a step.
@@ -19,10 +19,10 @@ const STEPS_DEFAULT: u128 = 60;
 /// The window of a query without a range.
 const WINDOW_DEFAULT: Duration = Duration::from_secs(60);
 
-/// The most conditions of a query, and the most labels by which it groups.
+/// The most conditions of a query, and the most labels by which it groups. More are refused.
 const LABELS_MAX: usize = 32;
 
-/// The largest compiled regular expression, in bytes.
+/// The largest compiled regular expression, in bytes. A larger one is refused.
 const REGEX_BYTES_MAX: usize = 256 * 1024;
 
 /// A checked query.

@@ -10,7 +10,7 @@ use crate::assignment::Assignment;
 use crate::deployment::{Deployment, Rollout};
 use crate::report::{InstanceReport, InstanceState};
 
-/// An instance is failing after this many restarts.
+/// An instance is failing after this many restarts. It then moves, or its update is rolled back.
 const RESTARTS_MAX: u32 = 3;
 /// An instance is failing after it has stayed failed for this long.
 const FAILED_MAX: Duration = Duration::from_secs(3);

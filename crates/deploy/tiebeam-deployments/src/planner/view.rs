@@ -16,7 +16,7 @@ use crate::assignment::{Assignment, Cause};
 use crate::deployment::{Rollout, Scaling};
 use crate::report::InstanceState;
 
-/// The most instances in the details of a deployment.
+/// The most instances in the details of a deployment. Healthy ones are left out first.
 const INSTANCES_SHOWN_MAX: usize = 1_000;
 
 pub(super) fn deployment(tracked: &Tracked, hosts: &Hosts) -> DeploymentView {

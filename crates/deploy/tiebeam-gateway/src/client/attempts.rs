@@ -11,6 +11,7 @@ use crate::error::DeploymentCallError as Error;
 use crate::message::Failure;
 
 /// The maximum number of instances that may be lost during one idempotent call. The call itself may be what ends them.
+/// After that the call fails.
 const LOSSES_MAX: u32 = 3;
 
 /// The shortest timeout that counts against a worker. Otherwise one impatient caller would open the breakers for all.

@@ -29,15 +29,16 @@ use super::state::State;
 /// The largest head of a request. It also bounds the buffers of a connection.
 const HEAD_BYTES_MAX: u32 = 64 * 1024;
 
-/// The most requests that one connection of HTTP/2 has at a time.
+/// The most requests that one connection of HTTP/2 has at a time. The client waits with further ones.
 const STREAMS_MAX: u32 = 256;
 
 /// The window of an upload in HTTP/2. That of the connection is larger, so that one stalled upload doesn't stop others.
 const STREAM_WINDOW_BYTES: u32 = 512 * 1024;
 
+/// How long a TLS handshake may take. After this time the connection is closed.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How long a client may take none of the bytes that wait for it.
+/// How long a client may take none of the bytes that wait for it. Then the connection is closed.
 const UNACKNOWLEDGED_TIMEOUT_MS: u32 = 120_000;
 
 /// The number of excess connections that get 503 at the same time. Further ones are closed without an answer.

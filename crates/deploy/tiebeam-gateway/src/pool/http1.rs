@@ -33,7 +33,8 @@ use crate::upload::Upload;
 /// request that crosses the close is lost.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The maximum size of a connection's buffers, and so of the head of an answer.
+/// The maximum size of a connection's buffers, and so of the head of an answer. A longer head gives the client the
+/// status 502.
 const BUFFER_BYTES_MAX: usize = 128 * 1024;
 
 /// The idle connections to an instance.

@@ -8,16 +8,18 @@ use std::time::Duration;
 use tiebeam_wire::Instant;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// The window with which each direction begins. Both nodes assume it, so it is part of the format.
+/// The window with which each direction begins. Both nodes assume it, so it is part of the format. The sender waits
+/// while it is full.
 pub(super) const WINDOW_BYTES_MIN: u32 = 64 * 1024;
 
-/// What a window gains before a body arrives. The rest of the window covers the head and the overhead of messages.
+/// What a window gains before a body arrives. The rest of the window covers the head and the overhead of messages. This
+/// applies while half of the node's limit on growth is unused.
 const INITIAL_GROWTH_BYTES: u32 = 1024 * 1024;
 
-/// The largest window. It permits 100 MB/s at a round trip of 40 ms.
+/// The largest window. It permits 100 MB/s at a round trip of 40 ms. The sender waits while it is full.
 const WINDOW_BYTES_MAX: u32 = 4 * 1024 * 1024;
 
-/// The most by which all windows of a node grow together.
+/// The most by which all windows of a node grow together. Beyond that, streams get smaller windows.
 pub(super) const GROWTH_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 /// A window holds at most one in so many bytes of the budget that the others leave, so that later ones can grow too.

@@ -32,7 +32,7 @@ use crate::queue::Limits;
 const INHERITED: [&str; 9] =
     ["PATH", "HOME", "USER", "LANG", "LC_ALL", "TZ", "TMPDIR", "LD_LIBRARY_PATH", "CUDA_VISIBLE_DEVICES"];
 
-/// The size of an answer that isn't streamed.
+/// The size of an answer that isn't streamed. A larger one fails the request.
 const ANSWER_BYTES_MAX: usize = 128 * 1024 * 1024;
 
 /// How often a server that starts is asked whether it is ready.

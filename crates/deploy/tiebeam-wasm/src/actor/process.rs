@@ -17,7 +17,7 @@ use crate::members::Membership;
 use crate::release::Release;
 use crate::sandbox::Serve;
 
-/// The most timers, monitors and deferred calls of an actor, each.
+/// The most timers, monitors and deferred calls of an actor, each. An actor with more crashes.
 const OPEN_MAX: usize = 65_000;
 
 /// A node that is short of memory takes no larger messages from a module. They would wait outside of its limits.

@@ -13,7 +13,7 @@ use super::collector::Collector;
 use crate::client::HttpClient;
 use crate::retry_after::retry_after;
 
-/// How long the collector may take to answer.
+/// How long the collector may take to answer. Then the export fails.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The largest body of an answer that is read, in bytes.

@@ -10,7 +10,7 @@ use tiebeam_api::Operation;
 use super::Node;
 use crate::output::warn;
 
-/// How often in a row, and after which pause, a broken stream is opened again.
+/// How often in a row, and after which pause, a broken stream is opened again. Then the command fails.
 const RECONNECTS_MAX: u32 = 60;
 const RECONNECT_PAUSE: Duration = Duration::from_secs(1);
 

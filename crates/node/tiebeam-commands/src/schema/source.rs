@@ -14,7 +14,7 @@ use tiebeam_net::input;
 
 use crate::http::{ANSWER_TIMEOUT, runtime};
 
-/// The longest answer of the other registry, in bytes.
+/// The longest answer of the other registry, in bytes. A longer one fails the import.
 const ANSWER_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 /// A server with the REST API of Confluent's Schema Registry.

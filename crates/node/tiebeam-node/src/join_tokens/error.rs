@@ -6,7 +6,7 @@ use tiebeam_net::join::{Denial, TOKENS_MAX, TokenError};
 use tiebeam_wire::UpgradeNeeded;
 use tiebeam_world::error_chain;
 
-/// The most nodes that a token with a stated number admits. Its record lists each of them.
+/// The most nodes that a token with a stated number admits. Its record lists each of them. A higher number is refused.
 pub(super) const JOIN_TOKEN_USES_MAX: u32 = 1_000;
 
 /// Why a token can't be created, listed, revoked or used.

@@ -13,7 +13,7 @@ use tiebeam_wire::Role;
 
 use crate::tasks::{CancelTaskError, Tasks};
 
-/// The number of tasks in the longest list.
+/// The number of tasks in the longest list. The younger ones are only counted.
 const LISTED_MAX: usize = 10_000;
 
 /// The subsystem of background tasks.

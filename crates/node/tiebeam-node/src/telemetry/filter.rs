@@ -7,7 +7,7 @@ use tracing::Subscriber;
 use tracing::level_filters::LevelFilter;
 use tracing_subscriber::{EnvFilter, Layer, reload};
 
-/// The length of the longest directives that a setting may add, in bytes.
+/// The length of the longest directives that a setting may add, in bytes. A longer one is refused.
 const DIRECTIVES_BYTES_MAX: usize = 4096;
 
 static LIVE: Mutex<Option<LiveFilter>> = Mutex::new(None);

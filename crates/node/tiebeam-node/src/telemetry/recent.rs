@@ -13,7 +13,8 @@ use super::line;
 /// The memory for the lines, in bytes. The oldest lines are dropped first.
 const BYTES_MAX: usize = 1024 * 1024;
 
-/// The size in JSON above which a line is shortened, so that a few lines can't push out all others.
+/// The size in JSON above which a line is shortened, so that a few lines can't push out all others. Standard error gets
+/// the whole line.
 const LINE_BYTES_MAX: usize = 16 * 1024;
 
 /// The length of the message and of each field in a shortened line, in bytes.

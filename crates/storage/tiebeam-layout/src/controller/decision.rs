@@ -13,10 +13,10 @@ use crate::assignments::Assignment;
 use crate::layout::Layout;
 use crate::planner::{self, Core, CoreState, Move, Plan, Reason, Transfer};
 
-/// The most moves for which one core sends or receives replicas at a time.
+/// The most moves for which one core sends or receives replicas at a time. Further moves wait.
 pub(super) const MOVES_PER_CORE_MAX: usize = 16;
 
-/// The most of these whose replica has [`LARGE_BYTES`] or more.
+/// The most of these whose replica has [`LARGE_BYTES`] or more. Further moves wait.
 pub(super) const LARGE_MOVES_PER_CORE_MAX: usize = 4;
 const LARGE_BYTES: u64 = 16 * 1024 * 1024;
 

@@ -11,7 +11,7 @@ use super::leaders::has_settled;
 use super::stalls::{self, RETRY_PAUSE, STALL_TIMEOUT};
 use super::survey::{GroupFacts, Survey};
 
-/// The most moves that a view lists.
+/// The most moves that a view lists. The rest are only counted.
 const MOVES_LISTED_MAX: usize = 1_000;
 /// The most sentences about waiting groups in a view, and the most topics that one sentence names.
 const GROUPS_NAMED_MAX: usize = 10;

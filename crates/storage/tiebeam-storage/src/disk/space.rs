@@ -1,8 +1,9 @@
 /// The divisor for the share of a volume that is its reserve.
 const RESERVE_SHARE: u64 = 20;
-/// The smallest reserve, unless that is more than a quarter of the volume.
+/// The smallest reserve, unless that is more than a quarter of the volume. New records are refused once only the
+/// reserve is free.
 const RESERVE_BYTES_MIN: u64 = 32 * 1024 * 1024;
-/// The largest reserve, which a volume of 20 GiB reaches.
+/// The largest reserve, which a volume of 20 GiB reaches. New records are refused once only the reserve is free.
 const RESERVE_BYTES_MAX: u64 = 1024 * 1024 * 1024;
 
 /// The size of a volume and its free space.

@@ -10,7 +10,8 @@ use kafka_protocol::messages::{DescribeTopicPartitionsRequest, DescribeTopicPart
 
 use crate::broker::Broker;
 
-/// The most partitions in a page; the default of Kafka's `max.request.partition.size.limit`.
+/// The most partitions in a page; the default of Kafka's `max.request.partition.size.limit`. A cursor leads to the
+/// rest.
 const PAGE_PARTITIONS_MAX: i32 = 2_000;
 
 /// The version of Metadata that has all which a page has.

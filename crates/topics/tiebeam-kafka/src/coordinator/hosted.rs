@@ -15,10 +15,10 @@ use tokio::sync::{Notify, oneshot};
 use super::store::{Idle, Snapshot, StoredGroup};
 
 /// The most bytes of the members of one group, with their metadata and assignments. The group's leader gets all
-/// metadata in one answer.
+/// metadata in one answer. More are refused.
 pub(super) const GROUP_BYTES_MAX: usize = 64 * 1024 * 1024;
 
-/// The same for all groups of a node together.
+/// The same for all groups of a node together. Further members try again.
 const GROUPS_BYTES_MAX: usize = 256 * 1024 * 1024;
 
 /// Lets a member repeat a join that was prepared for the protocol which the group had a moment ago.

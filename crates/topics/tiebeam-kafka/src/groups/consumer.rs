@@ -29,7 +29,8 @@ use crate::internal::check_group_not_internal;
 /// The longest pause between the heartbeats of a member that waits for partitions.
 const WAITING_INTERVAL_MAX: Duration = Duration::from_millis(500);
 
-/// The longest id of a member, an instance or a rack, in bytes. The id of a member becomes part of a key.
+/// The longest id of a member, an instance or a rack, in bytes. The id of a member becomes part of a key. A longer one
+/// is refused.
 const ID_BYTES_MAX: usize = 255;
 
 /// From this version on, a member chooses its id itself.

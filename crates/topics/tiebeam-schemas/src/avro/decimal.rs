@@ -5,7 +5,8 @@ use std::fmt;
 use apache_avro::BigDecimal;
 use serde_json::Value;
 
-/// The highest precision of a decimal that is converted. The time for that grows with its square.
+/// The highest precision of a decimal that is converted. The time for that grows with its square. A decimal with more
+/// is treated as bytes.
 const PRECISION_MAX: usize = 1_000;
 
 /// The digits that survive in a double, as which most readers take a number of JSON.

@@ -12,7 +12,8 @@ use super::layout::{Definition, Field, Layout, Type};
 use super::walk::{Budget, Position};
 use crate::error::Mismatch;
 
-/// The longest JSON of a record, in bytes. The names of fields make it much longer than the record.
+/// The longest JSON of a record, in bytes. The names of fields make it much longer than the record. A longer one isn't
+/// converted.
 const JSON_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 pub(super) fn validate(layout: &Layout, payload: &[u8]) -> Result<(), Mismatch> {

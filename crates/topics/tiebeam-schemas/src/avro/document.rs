@@ -6,10 +6,11 @@ use serde_json::{Map, Value, json};
 
 use crate::error::InvalidSchema;
 
-/// The deepest nesting of types in one text. The parser recurses into them.
+/// The deepest nesting of types in one text. The parser recurses into them. Deeper nesting is refused.
 const DEPTH_MAX: usize = 64;
 
-/// The longest name of a type with its namespace, in bytes. Each use of the type repeats the namespace.
+/// The longest name of a type with its namespace, in bytes. Each use of the type repeats the namespace. A longer one is
+/// refused.
 const NAME_BYTES_MAX: usize = 1_000;
 
 /// The attribute that holds a field's default, so that the parser doesn't check it. Confluent's registry doesn't, and

@@ -10,7 +10,7 @@ use super::layout::{Definition, Field, Layout, Type};
 use super::walk::{Budget, Position};
 use crate::error::Mismatch;
 
-/// The longest result, in bytes. Defaults can make it much longer than the JSON.
+/// The longest result, in bytes. Defaults can make it much longer than the JSON. A longer one is refused.
 const ENCODED_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 /// The bytes of a string that count as one value. Each branch of a union may copy the string again.

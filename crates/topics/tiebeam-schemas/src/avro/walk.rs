@@ -4,10 +4,11 @@ use std::fmt::Display;
 
 use crate::error::Mismatch;
 
-/// The deepest nesting of records, arrays and maps.
+/// The deepest nesting of records, arrays and maps. A record with more doesn't match its schema.
 const DEPTH_MAX: usize = 100;
 
-/// The most values for each byte of input. A null or an empty record takes no bytes, so a few can stand for billions.
+/// The most values for each byte of input. A null or an empty record takes no bytes, so a few can stand for billions. A
+/// record with more doesn't match its schema.
 const VALUES_PER_BYTE_MAX: usize = 32;
 
 /// The values that any input may have beyond those.

@@ -7,7 +7,8 @@ use serde_json::Value;
 use super::documents::Documents;
 use crate::error::InvalidSchema;
 
-/// The most subschemas in a row that apply to one value, and the most references that aren't JSON pointers.
+/// The most subschemas in a row that apply to one value, and the most references that aren't JSON pointers. More are
+/// refused.
 const CHAIN_MAX: usize = 32;
 
 /// The keywords whose subschemas apply to the same value. The last two have them in an object.

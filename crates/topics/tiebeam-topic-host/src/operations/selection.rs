@@ -9,7 +9,7 @@ use tiebeam_expressions::value::{Fields, Value};
 use tiebeam_topics::batch::Record;
 use tiebeam_topics::{Page, Topics};
 
-/// How long a filter may take for one page.
+/// How long a filter may take for one page. Then the request fails.
 const FILTER_TIME_MAX: Duration = Duration::from_secs(5);
 
 /// Selects the records for whose value a JSONata expression is true.

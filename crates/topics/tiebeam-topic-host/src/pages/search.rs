@@ -18,16 +18,16 @@ use super::records;
 use super::topics::find;
 use crate::elements::topic_link;
 
-/// The number of matches after which a request stops.
+/// The number of matches after which a request stops. A link continues the search.
 const MATCHES_MAX: usize = 50;
 
-/// The number of searched records after which a request stops.
+/// The number of searched records after which a request stops. A link continues the search.
 const RECORDS_MAX: u64 = 1_000_000;
 
-/// The number of searched bytes after which a request stops.
+/// The number of searched bytes after which a request stops. A link continues the search.
 const BYTES_MAX: usize = 256 * 1024 * 1024;
 
-/// The time after which a request begins no further read.
+/// The time after which a request begins no further read. A link continues the search.
 const DURATION_MAX: Duration = Duration::from_secs(3);
 
 /// How long one read may take.

@@ -14,7 +14,7 @@ use tiebeam_dashboard::sample::{CLUSTER, Sample};
 
 use super::lag::lags;
 
-/// The number of topics that a past sample remembers: the busiest ones.
+/// The number of topics that a past sample remembers: the busiest ones. Only they have charts.
 const TOPICS_MAX: usize = 50;
 
 /// The counter of a topic's records.

@@ -28,7 +28,8 @@ const DELETION_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The most topics whose producer is kept for further records. Beyond that, idle producers are dropped.
 const PRODUCERS_MAX: usize = 256;
 
-/// The most bytes of the keys and values that are encoded together. A schema's defaults can make short JSON long.
+/// The most bytes of the keys and values that are encoded together. A schema's defaults can make short JSON long. More
+/// are refused.
 const ENCODED_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 /// Why records were not published.

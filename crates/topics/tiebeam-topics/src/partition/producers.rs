@@ -13,10 +13,12 @@ use super::name::is_name;
 use crate::Offset;
 use crate::batch::{ProducerStamp, SEQUENCE_MODULUS};
 
-/// Batches of each producer whose offsets are remembered; a producer has at most this many in flight.
+/// Batches of each producer whose offsets are remembered; a producer has at most this many in flight. Further ones
+/// wait.
 pub const RECENT_BATCHES: usize = 5;
 
-/// The most producers of a partition; more can't be opened.
+/// The most producers of a partition; more can't be opened. The longest idle temporary producer is forgotten first to
+/// make room.
 pub const PRODUCERS_MAX: usize = 10_000;
 
 /// The prefix of names that are used for one process only. When a partition has [`PRODUCERS_MAX`], it forgets the one

@@ -11,7 +11,7 @@ use crate::Offset;
 use crate::batch::{ProducerStamp, RecordBatch, SEQUENCE_MODULUS};
 use crate::partition::{Opened, RECENT_BATCHES};
 
-/// A window with this many bytes takes no further batch.
+/// A window with this many bytes takes no further batch. The producer waits.
 const WINDOW_BYTES_MAX: usize = 4 * 1024 * 1024;
 
 /// How many batches that aren't full are sent in one round trip. Sent as they come, they would fill the window with

@@ -11,7 +11,7 @@ pub const LEASE_MIN: Duration = Duration::from_secs(1);
 /// The longest lease. Each extension may be that long again.
 pub const LEASE_MAX: Duration = Duration::from_hours(12);
 
-/// The highest limit of deliveries that a queue may have.
+/// The highest limit of deliveries that a queue may have. A higher number is refused.
 pub const DELIVERIES_MAX: u32 = 10_000;
 
 /// The longest that a take waits for a job.

@@ -25,7 +25,7 @@ use crate::fetch::leader_request::{self, LeaderRequest, Leased, TakeAnswer, Take
 use crate::fetch::record_cache::bytes_of;
 use crate::partition::{Change, JOBS_MAX, Lease, QueueReply, Settlement, Taken};
 
-/// The size of records at which a take is complete.
+/// The size of records at which a take is complete. Further jobs stay in the queue.
 const TAKE_BYTES: usize = 1024 * 1024;
 
 /// How long one search waits. The next one looks the topic up again, and so finds added partitions.

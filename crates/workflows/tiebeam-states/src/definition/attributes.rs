@@ -11,7 +11,8 @@ use crate::value::{self, Value};
 /// The name of the field.
 pub const SEARCH_ATTRIBUTES: &str = "SearchAttributes";
 
-/// The maximum number of attributes that a definition declares. An execution may have more.
+/// The maximum number of attributes that a definition declares. An execution may have more. A definition that declares
+/// more is refused.
 const ATTRIBUTES_MAX: usize = 32;
 /// The longest name of an attribute.
 const NAME_BYTES_MAX: usize = 128;

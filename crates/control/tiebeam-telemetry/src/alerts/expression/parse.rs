@@ -6,7 +6,8 @@ use super::error::ParseError;
 use super::syntax::{Aggregation, Expression, Matcher, Operator, Selector};
 use super::tokens::{Tokens, is_in_word};
 
-/// The largest number of metrics, numbers, functions and parentheses in a condition. It also limits the recursion.
+/// The largest number of metrics, numbers, functions and parentheses in a condition. It also limits the recursion. More
+/// are refused.
 pub(super) const TERMS_MAX: usize = 64;
 
 /// The largest size of a compiled regular expression, in bytes.

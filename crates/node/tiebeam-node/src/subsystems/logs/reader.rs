@@ -15,6 +15,7 @@ use crate::telemetry::{LineQuery, SelectedLines};
 
 /// The number of lines in a page by default, and the largest number.
 const LINES_DEFAULT: usize = 100;
+/// The most lines that one `tiebeam logs` may ask for. A higher number is refused.
 const LINES_MAX: usize = 10_000;
 
 /// A request to [`Service::LOGS`].

@@ -13,7 +13,7 @@ use tiebeam_workflow::limits::PARTITIONS;
 
 use super::message::{Inventory, Report};
 
-/// The largest number of groups that the view of a plan lists.
+/// The largest number of groups that the view of a plan lists. The rest are counted, and recovered too.
 const GROUPS_LISTED_MAX: usize = 10_000;
 
 /// The reports of the cores that are up.

@@ -18,7 +18,8 @@ use tiebeam_wire::{GroupId, NodeId, Role};
 use super::message::{self, Inventory, Report, Request};
 use crate::tier::TIER;
 
-/// How long a core with damaged data waits for the others, which may be starting too.
+/// How long a core with damaged data waits for the others, which may be starting too. Then its start fails, and nothing
+/// is set aside.
 const WAIT_TIME_MAX: Duration = Duration::from_secs(30);
 
 /// The pause before it asks them again.

@@ -23,7 +23,7 @@ pub(super) const UNFINISHED_JOBS_MAX: usize = 200_000;
 /// The most jobs that are taken or settled at once.
 pub const JOBS_MAX: usize = 1_000;
 
-/// The most bytes of an error that a job keeps for its dead letter.
+/// The most bytes of an error that a job keeps for its dead letter. The rest is cut off.
 pub(crate) const ERROR_BYTES_MAX: usize = 512;
 
 /// How many takes and settlements a queue remembers, to recognise their repetitions.
