@@ -59,7 +59,14 @@ pub struct TopicUpdate {
 }
 
 choices! {
-    /// Settings of a topic for a common purpose. In a compacted topic, a preset also adds `delete` to `cleanup.policy`.
+    /// A preset chooses the sizes of each partition for a common purpose.
+    ///
+    /// `development` keeps small files on a laptop, and `high-throughput` a few large ones. `high-durability` keeps
+    /// many small files, so that a damaged one holds little. `compliance` suits audit logs, because it never deletes a
+    /// record to make room.
+    ///
+    /// No preset changes when a record is acknowledged. In a compacted topic, a preset also adds `delete` to
+    /// `cleanup.policy`.
     pub enum TopicPreset {
         /// Keeps 3 segments of 1 MiB.
         Development = "development",

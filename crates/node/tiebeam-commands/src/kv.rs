@@ -96,6 +96,7 @@ enum KvCommand {
     #[command(after_help = "Example: tiebeam kv backup keys.json --prefix config/")]
     Backup {
         file: PathBuf,
+        /// Only the keys that begin with this text.
         #[arg(long, default_value = "")]
         prefix: String,
     },

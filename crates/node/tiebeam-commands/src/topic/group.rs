@@ -35,6 +35,7 @@ enum GroupCommand {
     /// Print the groups of all topics, or of one: how many members each has, and how many records it has not handled.
     #[command(after_help = "Example: tiebeam group list")]
     List {
+        /// Only the groups of this topic.
         #[arg(long)]
         topic: Option<String>,
     },

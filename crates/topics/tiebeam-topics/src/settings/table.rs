@@ -209,7 +209,8 @@ pub static SETTINGS: &[Setting] = &[
         name: "min.compaction.lag.ms",
         values: Integer(0, LONG_MAX),
         default: "0",
-        doc: "how old a record must be before it is compacted",
+        doc: "how old a record must be before it is compacted; a timestamp in the future delays its compaction by at \
+              most twice this time",
         apply: |to, value| to.compaction_lag_min = duration(value),
     },
     Setting {
