@@ -15,16 +15,13 @@ use tiebeam_world::{blocking_io, lock};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::catch_up::{CatchUp, Fetched};
-use super::throttle::{Reserving, Throttle};
+use super::throttle::{PART_BYTES_MAX, Reserving, Throttle};
 use crate::Offset;
 use crate::batch::StoredBatch;
 use crate::fetch::ahead::{ReadAhead, Source, is_full};
 use crate::fetch::{FetchReply, FetchRequest, FetchTransport, View, compacted_end};
 use crate::partition::{Isolation, Partition};
 use crate::segments::{Draft, Missing, Segments};
-
-/// About how many bytes are requested at a time.
-const REQUEST_BYTES: u32 = 2 * 1024 * 1024;
 
 /// The most replicas of a node that fetch parts ahead, each up to four. The others fetch and store in turn.
 const READ_AHEADS_MAX: usize = 4;
@@ -216,7 +213,7 @@ impl Copier {
         tracing::debug!(%group, ?wanted, "no other replica has intact batches, trying the own ones");
         let own = Arc::clone(own);
         let read = move || {
-            let batches = own.read(wanted.start, REQUEST_BYTES as usize).map_err(|_| error)?;
+            let batches = own.read(wanted.start, PART_BYTES_MAX as usize).map_err(|_| error)?;
             Ok(batches.into_iter().filter_map(|batch| within(batch, &wanted)).collect())
         };
         blocking_io(read).await
@@ -244,21 +241,17 @@ impl Copier {
             *ahead = None;
         }
 
-        let began = tiebeam_world::now();
         let reply = self.request(group, wanted.start, from).await?;
-        // Parts share the link, so on a slow one they would all time out.
-        let is_quick = tiebeam_world::now().since(began) < REQUEST_TIMEOUT / 5;
-
-        if is_quick
+        if self.throttle.is_link_fast()
             && let FetchReply::Batches { bytes, end, .. } = &reply
-            && is_full(bytes, self.part_bytes())
+            && is_full(bytes, self.throttle.part_bytes())
             && let Ok(permit) = Arc::clone(&self.read_aheads).try_acquire_owned()
         {
             let source = Source {
                 transport: Arc::new(Reserving(Arc::clone(&self.throttle))),
                 from,
                 group,
-                bytes_max: self.part_bytes(),
+                bytes_max: self.throttle.part_bytes(),
                 timeout: REQUEST_TIMEOUT,
                 view: VIEW,
                 until: wanted.end,
@@ -269,15 +262,10 @@ impl Copier {
     }
 
     async fn request(&self, group: GroupId, offset: Offset, from: NodeId) -> io::Result<FetchReply> {
-        let request = FetchRequest { group, offset, bytes_max: self.part_bytes(), wait_ms: 0 };
+        let request = FetchRequest { group, offset, bytes_max: self.throttle.part_bytes(), wait_ms: 0 };
         let answer = self.throttle.fetch(from, request.encode_for(VIEW), REQUEST_TIMEOUT).await;
         let answer = answer.map_err(|error| failure(from, &error))?;
         FetchReply::decode(answer).map_err(|error| failure(from, &error))
-    }
-
-    /// Returns the limit of one request: at most the bytes of a second.
-    fn part_bytes(&self) -> u32 {
-        u32::try_from(self.throttle.bytes_per_second).map_or(REQUEST_BYTES, |bytes| bytes.min(REQUEST_BYTES))
     }
 }
 

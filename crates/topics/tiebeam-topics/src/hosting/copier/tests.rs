@@ -16,10 +16,20 @@ struct Leader {
     batch: Bytes,
     /// When each request came, and the size of its answer.
     answers: Mutex<Vec<(tiebeam_wire::Instant, usize)>>,
+    time_per_byte: Duration,
+}
+
+impl Leader {
+    fn new(record_bytes: usize, time_per_byte: Duration) -> Arc<Self> {
+        let mut builder = BatchBuilder::default();
+        builder.push(&Record::new(vec![7; record_bytes])).unwrap();
+        let batch = builder.build(None).unwrap().bytes().clone();
+        Arc::new(Self { batch, answers: Mutex::default(), time_per_byte })
+    }
 }
 
 impl FetchTransport for Leader {
-    fn fetch(&self, _: NodeId, body: Bytes, _: Duration) -> BoxFuture<'static, Result<Bytes, String>> {
+    fn fetch(&self, _: NodeId, body: Bytes, timeout: Duration) -> BoxFuture<'static, Result<Bytes, String>> {
         let request = FetchRequest::decode(&body).unwrap();
         assert_eq!(body, request.encode_for(VIEW));
 
@@ -29,22 +39,25 @@ impl FetchTransport for Leader {
         }
         lock(&self.answers).push((now(), bytes.len()));
 
+        let time = ROUND_TRIP + self.time_per_byte * u32::try_from(bytes.len()).unwrap();
         let reply = FetchReply::Batches { end: Offset::MAX, leader: None, bytes: bytes.into() };
         Box::pin(async move {
-            sleep(ROUND_TRIP).await;
-            Ok(reply.encode())
+            sleep(time.min(timeout)).await;
+            if time > timeout { Err("timeout".to_owned()) } else { Ok(reply.encode()) }
         })
     }
 }
 
-/// Copies so many records to an empty replica. Returns when each part was requested, and its size.
-async fn copy(records: u64, bytes_per_second: u64) -> Vec<(Duration, usize)> {
-    let mut builder = BatchBuilder::default();
-    builder.push(&Record::new(vec![7; RECORD_BYTES])).unwrap();
-    let leader = Arc::new(Leader { batch: builder.build(None).unwrap().bytes().clone(), answers: Mutex::default() });
+fn empty_replica() -> (Arc<Segments>, Arc<Mutex<CatchUp>>) {
     let segments = Segments::open(Arc::new(MemDisk::new()), "/t/0".into(), GroupId(7), SharedSettings::default());
     let segments = Arc::new(segments.unwrap());
-    let progress = Arc::new(Mutex::new(CatchUp::new(Arc::clone(&segments))));
+    (Arc::clone(&segments), Arc::new(Mutex::new(CatchUp::new(segments))))
+}
+
+/// Copies so many records to an empty replica. Returns when each part was requested, and its size.
+async fn copy(records: u64, bytes_per_second: u64) -> Vec<(Duration, usize)> {
+    let leader = Leader::new(RECORD_BYTES, Duration::ZERO);
+    let (segments, progress) = empty_replica();
 
     let began = now();
     let wanted = Offset::ZERO..Offset::ZERO.advance(records);
@@ -72,4 +85,44 @@ async fn parts_in_flight_keep_to_the_rate_and_reach_it() {
         assert!((due..due + 2 * ROUND_TRIP).contains(&(at + Duration::from_millis(1))), "{sent} bytes at {at:?}");
         sent += bytes;
     }
+}
+
+/// 100 kB/s is the share of each of four replicas on a link of 400 kB/s. A part of the usual size takes 21 s there.
+#[tokio::test(start_paused = true)]
+async fn catch_up_ends_on_a_link_that_is_too_slow_for_parts_of_the_usual_size() {
+    let copier = Copier::new(Leader::new(20_000, Duration::from_micros(10)), u64::MAX);
+    let (segments, progress) = empty_replica();
+    let wanted = Offset::ZERO..Offset::ZERO.advance(200);
+
+    copier.catch_up(GroupId(7), &progress, wanted.clone(), Offset::ZERO, NodeId(1)).await.unwrap_err();
+    copier.catch_up(GroupId(7), &progress, wanted.clone(), Offset::ZERO, NodeId(1)).await.unwrap();
+
+    assert_eq!(segments.first_missing(wanted), None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn parts_grow_again_when_the_link_is_fast() {
+    let leader = Leader::new(20_000, Duration::from_micros(10));
+    let copier = Copier::new(leader, u64::MAX);
+    copier.request(GroupId(7), Offset::ZERO, NodeId(1)).await.unwrap_err();
+    assert_eq!(copier.throttle.part_bytes(), PART_BYTES_MAX / 4);
+
+    // So small an answer is quick even on this link.
+    let small = FetchRequest { group: GroupId(7), offset: Offset::ZERO, bytes_max: 30_000, wait_ms: 0 };
+    for _ in 0..2 {
+        copier.throttle.fetch(NodeId(1), small.encode_for(VIEW), REQUEST_TIMEOUT).await.unwrap();
+    }
+    assert!(copier.throttle.is_link_fast());
+}
+
+#[tokio::test(start_paused = true)]
+async fn parts_that_are_cancelled_before_they_are_sent_take_nothing_of_the_rate() {
+    let copier = Copier::new(Leader::new(RECORD_BYTES, Duration::ZERO), 1_000_000);
+    let request = FetchRequest { group: GroupId(7), offset: Offset::ZERO, bytes_max: 1_000_000, wait_ms: 0 };
+    let ahead = Reserving(Arc::clone(&copier.throttle));
+    drop([(); 3].map(|()| ahead.fetch(NodeId(1), request.encode_for(VIEW), REQUEST_TIMEOUT)));
+
+    let began = now();
+    copier.request(GroupId(7), Offset::ZERO, NodeId(1)).await.unwrap();
+    assert_eq!(now().since(began), ROUND_TRIP);
 }
