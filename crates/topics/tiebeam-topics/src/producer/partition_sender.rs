@@ -237,7 +237,7 @@ impl Worker {
             self.acknowledge(window.pop(tiebeam_world::now().since(sent)), base_offset)?;
 
             // Before version 3, `store` has to ask for the version now and then.
-            if version.is_v3 {
+            if version.is_v3 && !window.is_paused(tiebeam_world::now()) {
                 self.send_pipelined(&mut window).await?;
             }
         }
@@ -284,6 +284,10 @@ impl Worker {
 
         // A request that is still under way could store a batch whose repetition is refused.
         while requests.next().await.is_some() {}
+
+        if matches!(interruption, Interruption::Refusal(ProducerError::OutOfOrder { .. })) {
+            window.pause(tiebeam_world::now());
+        }
         window.apply_mutations();
         Ok(())
     }

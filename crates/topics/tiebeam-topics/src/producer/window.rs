@@ -21,6 +21,10 @@ const PARTIAL_BATCHES_PER_ROUND_TRIP: u32 = 4;
 /// The least time between such batches while one is in flight. A shorter wait isn't worth smaller batches.
 const PARTIAL_BATCH_INTERVAL_MIN: Duration = Duration::from_millis(2);
 
+/// How long batches go one at a time after one has overtaken another. On a slow link a small batch arrives so long
+/// before a large one that the leader can't hold it, and all batches behind it would be sent twice, again and again.
+const PAUSE: Duration = Duration::from_secs(10);
+
 /// The open batches, oldest first, with consecutive sequences.
 pub(super) struct Window {
     /// The producer's id and epoch, and the number of its records before the first open batch.
@@ -30,6 +34,7 @@ pub(super) struct Window {
     last_pushed: Option<Instant>,
     /// How long the last acknowledgement took.
     round_trip: Duration,
+    paused_until: Option<Instant>,
 }
 
 /// A batch that isn't acknowledged yet.
@@ -42,7 +47,7 @@ pub(super) struct OpenBatch {
 
 impl Window {
     pub(super) const fn new(opened: Opened) -> Self {
-        Self { opened, batches: VecDeque::new(), last_pushed: None, round_trip: Duration::ZERO }
+        Self { opened, batches: VecDeque::new(), last_pushed: None, round_trip: Duration::ZERO, paused_until: None }
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -54,6 +59,15 @@ impl Window {
     pub(super) fn has_room(&self) -> bool {
         let bytes: usize = self.batches().map(|batch| batch.bytes().len()).sum();
         self.batches.len() < RECENT_BATCHES && bytes < WINDOW_BYTES_MAX
+    }
+
+    /// Makes the batches go one at a time for a while.
+    pub(super) fn pause(&mut self, now: Instant) {
+        self.paused_until = Some(now + PAUSE);
+    }
+
+    pub(super) fn is_paused(&self, now: Instant) -> bool {
+        self.paused_until.is_some_and(|until| now < until)
     }
 
     pub(super) fn batches(&self) -> impl Iterator<Item = &RecordBatch> {

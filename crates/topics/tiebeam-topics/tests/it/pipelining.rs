@@ -205,6 +205,24 @@ async fn batches_that_have_overtaken_another_are_repeated_in_order() {
     assert!(leader.state().partition.counters().refused > 0, "no batch has overtaken another");
 }
 
+/// Fails if the producer fills its window again at once, and so sends most batches twice.
+#[tokio::test(start_paused = true)]
+async fn batches_go_one_at_a_time_for_a_while_on_a_link_that_keeps_reordering_them() {
+    let leader = Leader::default();
+    let producer = leader.producer("p", without_batching()).await;
+    leader.state().faults = [Fault::Late, Fault::None].repeat(20).into();
+
+    let receipts = send(&producer, 1..40).await;
+    leader.assert_stored(40, receipts).await;
+    assert!(leader.state().partition.counters().refused <= 5, "{:?}", leader.state().partition.counters());
+
+    sleep(Duration::from_secs(10)).await;
+    let began = now();
+    send(&producer, 40..46).await;
+    producer.flush().await.unwrap();
+    assert_eq!(now().since(began), 2 * ROUND_TRIP);
+}
+
 /// Tries each combination of faults for the five requests of a window, with and without repetitions by the client.
 #[tokio::test(start_paused = true)]
 async fn records_are_stored_once_and_in_order_whichever_requests_fail() {
