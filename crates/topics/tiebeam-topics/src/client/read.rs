@@ -268,6 +268,36 @@ impl Topics {
         Ok(Fetched { start: fetched.start.max(start), ..fetched })
     }
 
+    /// Reads each partition's share of a page with `records_max` records.
+    async fn read_shares(
+        &self,
+        topic: &TopicMeta,
+        cursor: &Cursor,
+        (bytes_max, records_max): (usize, usize),
+        offline: Offline,
+    ) -> Vec<Result<Fetched, ReadError>> {
+        let positions = || cursor.0.iter().map(|(&partition, &offset)| Position { partition, offset });
+        let read = |position, records| self.read_partition(topic, position, (bytes_max, records), offline);
+
+        // Only the partitions with records share the page. This is enough if at least half of them have some.
+        let guess = records_max.div_ceil(cursor.0.len().div_ceil(2).max(1));
+        let results = join_all(positions().map(|position| read(position, guess))).await;
+
+        let filled = results.iter().flatten().filter(|fetched| !fetched.records.is_empty()).count();
+        let share = records_max / filled.max(1);
+        if share <= guess {
+            return results;
+        }
+
+        let complete = |(position, result): (Position, Result<Fetched, ReadError>)| async move {
+            match result {
+                Ok(first) if first.records.len() == guess => Ok(read(position, share).await.unwrap_or(first)),
+                other => other,
+            }
+        };
+        join_all(positions().zip(results).map(complete)).await
+    }
+
     fn page_reader(&self, partition: &PartitionMeta, (bytes_max, records_max): (usize, usize)) -> FetchClient {
         let mut reader = self.reader(partition, bytes_max.try_into().unwrap_or(u32::MAX));
         // What the page has no room for would be decoded again for the next one.
@@ -325,16 +355,14 @@ impl Topics {
 
             let bytes_max = (options.bytes_max / cursor.0.len().max(1)).max(FETCH_BYTES_MIN);
             let limits = (bytes_max, options.records_max);
-            let available = cursor.0.iter().map(|(&partition, &offset)| {
-                self.read_partition(&meta, Position { partition, offset }, limits, offline)
-            });
+            let available = self.read_shares(&meta, cursor, limits, offline).await;
 
             // The cursor skips deleted records also if no record follows them yet.
             let mut next = cursor.clone();
             let mut lost = BTreeMap::new();
             let mut found = Vec::new();
             let mut failed = None;
-            for result in join_all(available).await {
+            for result in available {
                 match result {
                     Ok(Fetched { partition, start, from, records }) => {
                         lost.extend(deleted_at(cursor, partition, start));

@@ -18,8 +18,7 @@ use crate::partition::{Taken, Watermarks};
 /// The first byte of a [`LeaderRequest`] and of its answer. No command of the log begins with it.
 const LEADER_REQUEST: u8 = 0xf8;
 
-/// The most bytes of records in an answer. The client fetches more itself, because a fetch may take longer than a
-/// proposal.
+/// The most bytes of records in the answer to a take. The client fetches the others itself.
 pub(super) const ANSWER_BYTES_MAX: usize = 512 * 1024;
 
 /// The order of the variants is part of the format.
@@ -81,8 +80,7 @@ pub(crate) struct PageRequest {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct PageAnswer {
     pub(crate) watermarks: Watermarks,
-    /// Whole batches, concatenated, until a limit of the request is reached. Empty if they exceed
-    /// [`ANSWER_BYTES_MAX`] or can't be read.
+    /// Whole batches, concatenated, until a limit of the request is reached. Empty if they can't be read.
     pub(crate) batches: Bytes,
 }
 

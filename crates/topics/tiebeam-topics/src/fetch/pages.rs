@@ -6,8 +6,8 @@ use bytes::Bytes;
 use tiebeam_log::Group;
 use tiebeam_world::error_chain;
 
-use super::leader_request::{ANSWER_BYTES_MAX, PageAnswer, PageRequest};
-use super::{FetchError, View, blocking, is_quick_to_read, read_raw};
+use super::leader_request::{PageAnswer, PageRequest};
+use super::{FETCH_BYTES_MAX, FetchError, View, blocking, is_quick_to_read, read_raw};
 use crate::partition::Partition;
 
 /// How long an answer waits for the disk. Its client can fetch the records from another replica.
@@ -48,7 +48,7 @@ pub(super) async fn answer(group: &Group<Partition>, request: PageRequest) -> Op
 
 /// Returns the batches for [`PageAnswer::batches`]. Blocks.
 fn read_wanted(group: &Group<Partition>, request: PageRequest) -> Result<Bytes, FetchError> {
-    let bytes_max = request.bytes_max as usize;
+    let bytes_max = (request.bytes_max as usize).min(FETCH_BYTES_MAX);
     let mut bytes = Vec::new();
     let mut records = 0;
     let mut next = request.offset.max(group.read(Partition::start));
@@ -65,9 +65,6 @@ fn read_wanted(group: &Group<Partition>, request: PageRequest) -> Result<Bytes, 
             if size > bytes_max && !bytes.is_empty() {
                 return Ok(bytes.into());
             }
-            if size > ANSWER_BYTES_MAX {
-                return Ok(Bytes::new());
-            }
             batch.write_to(&mut bytes);
 
             // A compacted batch may have fewer records before `next`, but never more.
@@ -78,6 +75,6 @@ fn read_wanted(group: &Group<Partition>, request: PageRequest) -> Result<Bytes, 
             next = batch.end();
         }
 
-        read_bytes = (4 * read_bytes).min(ANSWER_BYTES_MAX);
+        read_bytes = (4 * read_bytes).min(bytes_max.saturating_sub(bytes.len()));
     }
 }

@@ -90,7 +90,11 @@ async fn page_is_full_wherever_it_begins_and_ends_within_batches() {
 
 /// Appends `count` batches to the first partition, each with one record of `bytes`.
 async fn publish(cluster: &TopicReplicas, count: usize, bytes: usize) {
-    let group = &cluster.nodes[&with_timeout(cluster.leader(0)).await].partitions[0];
+    publish_to(cluster, 0, count, bytes).await;
+}
+
+async fn publish_to(cluster: &TopicReplicas, partition: usize, count: usize, bytes: usize) {
+    let group = &cluster.nodes[&with_timeout(cluster.leader(partition)).await].partitions[partition];
     let mut batch = BatchBuilder::default();
     batch.push(&Record::new(vec![0; bytes])).unwrap();
     let command = append(&batch.build(None).unwrap());
@@ -119,13 +123,33 @@ async fn page_takes_one_request_and_moves_only_its_records() {
 }
 
 #[tokio::test]
-async fn page_that_is_too_large_for_the_leaders_answer_is_fetched_whole() {
+async fn large_page_comes_whole_with_the_leaders_answer() {
     let cluster = TopicReplicas::start(1, 2).await;
     publish(&cluster, 4, 200_000).await;
     let (topics, link) = connect(&cluster, ClusterVersion::NEWEST);
+    link.holds_fetches.store(true, Relaxed);
 
     assert_eq!(read_offsets(&topics, 0, 10).await, [0, 1, 2, 3]);
-    assert!(link.answer_bytes.load(Relaxed) < 100);
+    assert_eq!(link.requests.load(Relaxed), 1);
+}
+
+#[tokio::test]
+async fn page_of_many_partitions_is_full_and_moves_little_more_than_its_records() {
+    let cluster = TopicReplicas::start(1, 9).await;
+    let (topics, link) = connect(&cluster, ClusterVersion::NEWEST);
+    let cursor = Cursor((0..8).map(|partition| (partition, Offset::ZERO)).collect());
+    let options = ReadOptions { records_max: 16, ..ReadOptions::default() };
+
+    for partition in 0..8 {
+        publish_to(&cluster, partition, 16, 5_000).await;
+        let before = link.answer_bytes.load(Relaxed);
+        let page = with_timeout(topics.read(TOPIC, &cursor, &options)).await.unwrap();
+
+        let filled = partition + 1;
+        let moved = (link.answer_bytes.load(Relaxed) - before) / 5_000;
+        assert_eq!(page.records.len(), 16 / filled * filled);
+        assert!(moved <= 32, "{moved} records of {filled} partitions were moved");
+    }
 }
 
 /// Fails if a leader answers from its own state without a majority.
