@@ -69,7 +69,7 @@ impl Sent {
     }
 }
 
-const fn command_bytes(entry: &Entry) -> usize {
+pub(crate) const fn command_bytes(entry: &Entry) -> usize {
     if let EntryPayload::Normal(Command(command)) = &entry.payload { command.len() } else { 0 }
 }
 

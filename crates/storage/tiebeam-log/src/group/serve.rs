@@ -318,7 +318,8 @@ impl Replica {
         }
 
         let mut incoming = self.turn_of(&chunk).await;
-        // Those that are woken wait for the lock, and so see the outcome of this chunk.
+        // Notifying now covers every way out of this function. Later chunks wait for the lock that this one holds, so
+        // they still see its outcome.
         self.chunk_turns.notify_waiters();
         if chunk.offset == 0 {
             if chunk.bytes_total > SNAPSHOT_BYTES_MAX {

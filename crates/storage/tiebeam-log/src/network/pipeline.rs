@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use futures::stream::{Fuse, FuturesOrdered};
+use futures::stream::{FuturesOrdered, Peekable};
 use futures::{FutureExt as _, Stream, StreamExt as _};
 use openraft::raft::{AppendEntriesRequest, AppendResult};
 use tiebeam_wire::{ClusterVersion, Instant};
@@ -20,7 +20,8 @@ use tokio::sync::OwnedSemaphorePermit;
 
 use super::ReplicaClient;
 use super::follower::{RpcError, decode_answer};
-use super::window::charge_bytes;
+use super::window;
+use crate::commit_delay::command_bytes;
 use crate::followers::Sending;
 use crate::message::{Kind, encode_request};
 use crate::raft_wire::AppendAnswer;
@@ -44,7 +45,7 @@ pub(super) fn send_appends<S: Stream<Item = Append>>(
 ) -> impl Stream<Item = Outcome> {
     let pipeline = Pipeline {
         client,
-        input: Box::pin(input).fuse(),
+        input: Box::pin(input).peekable(),
         in_flight: FuturesOrdered::new(),
         bytes: 0,
         entries: 0,
@@ -57,9 +58,9 @@ pub(super) fn send_appends<S: Stream<Item = Append>>(
     })
 }
 
-struct Pipeline<'a, S> {
+struct Pipeline<'a, S: Stream> {
     client: &'a mut ReplicaClient,
-    input: Fuse<Pin<Box<S>>>,
+    input: Peekable<Pin<Box<S>>>,
     in_flight: FuturesOrdered<BoxFuture<'static, Answered>>,
     /// The sums of the appends in flight.
     bytes: usize,
@@ -89,15 +90,13 @@ impl<S: Stream<Item = Append>> Pipeline<'_, S> {
             self.in_flight.push_back(request);
         }
 
-        // Until the oldest append is known to be stored.
-        self.has_failed = true;
-        let (append, answer) = match self.settle_oldest().await {
-            Ok(settled) => settled,
-            Err(error) => return Some(Err(self.client.on_append_error(error))),
-        };
+        let settled = self.settle_oldest().await;
+        self.has_failed = !matches!(settled, Ok((_, AppendAnswer::Success)));
 
-        self.has_failed = !matches!(answer, AppendAnswer::Success);
-        Some(self.client.on_append_answer(&append, answer))
+        Some(match settled {
+            Ok((append, answer)) => self.client.on_append_answer(&append, answer),
+            Err(error) => Err(self.client.on_append_error(error)),
+        })
     }
 
     /// Waits for the follower's answer to the oldest append, and repeats that append if it has come too early.
@@ -138,28 +137,32 @@ impl<S: Stream<Item = Append>> Pipeline<'_, S> {
 
     /// Sends further appends as the window allows, until the oldest one is answered. Requires that one is in flight.
     async fn send_until_answered(&mut self) -> Answered {
+        let mut has_permits = true;
         loop {
-            let permit = self.permit_to_send_early();
-            let append = tokio::select! {
+            let may_send = has_permits && self.may_send_early();
+            let bytes = tokio::select! {
                 biased;
                 Some(oldest) = self.in_flight.next() => return oldest,
-                Some(append) = self.input.next(), if permit.is_some() => append,
+                Some(next) = Pin::new(&mut self.input).peek(), if may_send => next.entries.iter().map(command_bytes).sum(),
             };
+
+            // Taken only now, or groups that have nothing to send would keep the permits from the busy ones.
+            let Some(permit) = window::try_acquire(&self.client.early_appends, bytes) else {
+                has_permits = false;
+                continue;
+            };
+            let append = self.input.next().await.expect("the append was peeked");
 
             // Only entries can be overtaken.
             let kind = if self.entries > 0 { Kind::NextAppend } else { Kind::Append };
-            let request = self.request(kind, append, permit);
+            let request = self.request(kind, append, Some(permit));
             self.in_flight.push_back(request);
         }
     }
 
-    fn permit_to_send_early(&self) -> Option<OwnedSemaphorePermit> {
-        let client = &self.client;
-        let has_room = client.window.has_room(self.in_flight.len(), self.bytes, tiebeam_world::now());
-        if !has_room || client.follower.transport.cluster_version() < ClusterVersion::V5 {
-            return None;
-        }
-        client.early_appends.clone().try_acquire_owned().ok()
+    fn may_send_early(&self) -> bool {
+        let has_room = self.client.window.has_room(self.in_flight.len(), self.bytes, tiebeam_world::now());
+        has_room && self.client.follower.transport.cluster_version() >= ClusterVersion::V5
     }
 
     /// Counts `append` as in flight, and returns the future that sends it.
@@ -167,15 +170,12 @@ impl<S: Stream<Item = Append>> Pipeline<'_, S> {
         &mut self,
         kind: Kind,
         append: Append,
-        mut permit: Option<OwnedSemaphorePermit>,
+        permit: Option<OwnedSemaphorePermit>,
     ) -> BoxFuture<'static, Answered> {
         let body = encode_request(self.client.follower.group, kind, &append);
         let bytes = body.len();
         self.bytes += bytes;
         self.entries += append.entries.len();
-        if let Some(permit) = &mut permit {
-            charge_bytes(permit, bytes);
-        }
 
         let sending = (!append.entries.is_empty()).then(|| self.client.followers.sending());
         let sent = tiebeam_world::now();

@@ -87,15 +87,10 @@ impl EarlyAppends {
     }
 }
 
-/// Adds to the `permit` of an early append those for its `bytes`, or all that are left.
-pub(super) fn charge_bytes(permit: &mut OwnedSemaphorePermit, bytes: usize) {
-    let permits = Arc::clone(permit.semaphore());
-    let due = if bytes <= SHORT_BYTES { bytes / BYTES_PER_PERMIT } else { 0 };
-
-    // Another group may have taken them meanwhile, which stops further appends as well.
-    if let Ok(more) = permits.clone().try_acquire_many_owned(due.min(permits.available_permits()) as u32) {
-        permit.merge(more);
-    }
+/// Takes the permits for an early append with so many bytes of commands, if they are all free.
+pub(super) fn try_acquire(permits: &Arc<Semaphore>, bytes: usize) -> Option<OwnedSemaphorePermit> {
+    let for_bytes = if bytes <= SHORT_BYTES { bytes / BYTES_PER_PERMIT } else { 0 };
+    Arc::clone(permits).try_acquire_many_owned(1 + for_bytes as u32).ok()
 }
 
 #[cfg(test)]
@@ -134,11 +129,10 @@ mod tests {
     /// Sixteen short appends of 30 kB would delay heartbeats by a second at 500 kB/s.
     #[test]
     fn few_early_appends_are_in_flight_if_heartbeats_wait_behind_their_bytes() {
-        for (bytes, appends) in [(200, EARLY_APPENDS_MAX), (30_000, 3), (100_000, EARLY_APPENDS_MAX)] {
+        for (bytes, appends) in [(200, EARLY_APPENDS_MAX), (30_000, 2), (100_000, EARLY_APPENDS_MAX)] {
             let permits = EarlyAppends::default().to(NodeId(2));
             let mut in_flight = Vec::new();
-            while let Ok(mut permit) = Arc::clone(&permits).try_acquire_owned() {
-                charge_bytes(&mut permit, bytes);
+            while let Some(permit) = try_acquire(&permits, bytes) {
                 in_flight.push(permit);
             }
 

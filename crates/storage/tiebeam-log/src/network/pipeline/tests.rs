@@ -56,8 +56,7 @@ impl Link {
         codec::encode(WIRE_VERSION, &Ok::<_, RaftError<RaftTypes>>(answer))
     }
 
-    /// Sends an append of one entry for each size. Returns the index of each entry that was reported as stored.
-    async fn send(&self, sizes: &[usize]) -> Vec<Option<u64>> {
+    async fn client(&self) -> ReplicaClient {
         let transport = Arc::new(self.clone()) as Arc<dyn Transport>;
         let mut network = NetworkFactory {
             group: GroupId(7),
@@ -68,8 +67,12 @@ impl Link {
             batch_wait: Duration::ZERO,
             is_peeked: |_| true,
         };
-        let mut client = network.new_client(2, &Member).await;
+        network.new_client(2, &Member).await
+    }
 
+    /// Sends an append of one entry for each size. Returns the index of each entry that was reported as stored.
+    async fn send(&self, sizes: &[usize]) -> Vec<Option<u64>> {
+        let mut client = self.client().await;
         let input = futures::stream::iter((0..).zip(sizes).map(|(index, bytes)| append(index, *bytes)));
         let stored = |outcome: Outcome| Some(outcome.ok()?.ok()??.index());
         send_appends(&mut client, input).map(stored).collect().await
@@ -161,4 +164,19 @@ async fn append_at_20_kb_a_second_is_awaited_only_while_the_follower_is_availabl
 
     let gone = Link { is_available: false, ..Link::new(time_per_byte) };
     assert_eq!(gone.send(&[1_000_000, 0]).await, [None]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn group_that_has_nothing_to_send_early_leaves_the_permits_to_the_others() {
+    let link = Link::new(Duration::ZERO);
+    let mut client = link.client().await;
+    let permits = Arc::clone(&client.early_appends);
+    let all = permits.available_permits();
+
+    let input = futures::stream::iter([append(0, 10), append(1, 10)]).chain(futures::stream::pending());
+    let mut outcomes = std::pin::pin!(send_appends(&mut client, input));
+    outcomes.next().await.unwrap().unwrap().unwrap();
+
+    assert!(futures::poll!(outcomes.next()).is_pending());
+    assert_eq!(permits.available_permits(), all);
 }
