@@ -85,6 +85,8 @@ impl Window {
             self.loss = Arc::new(cubic).build(now, self.mtu);
         } else if before == Mode::Competing {
             tracing::debug!(bytes, "no other flow fills the path's buffers, so delay limits the window again");
+        } else {
+            tracing::debug!(bytes, "the path is short or has been full, so delay limits the window from now on");
         }
     }
 }
