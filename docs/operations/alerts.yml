@@ -47,7 +47,7 @@ groups:
         for: 1m
         annotations:
           summary: "{{ $value }} partitions or other groups are offline"
-          todo: tiebeam qa names them, and the nodes to start; see docs/operations/health.md.
+          todo: tiebeam qa names them, and the nodes to start; see docs/operations/troubleshooting.md.
       - alert: TiebeamUnderReplicated
         expr: min(tiebeam_health_groups{condition="under_replicated"}) > 0
         for: 10m

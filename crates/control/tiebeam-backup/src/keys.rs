@@ -1,7 +1,10 @@
 //! The keys that encrypt backups.
 //!
 //! Each frame is a file of [age](https://age-encryption.org/v1) by itself, so a piece is read without the rest of its
-//! pack.
+//! pack. That adds about 2 kB to each piece.
+//!
+//! Encryption doesn't prove where a backup comes from: a node with a key also reads unencrypted backups, and whoever
+//! may write to the repository can replace one backup with another.
 
 #[cfg(feature = "encryption")]
 mod age_key;
