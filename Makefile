@@ -47,7 +47,7 @@ test: ## run the quick tests, which need no large library and no foreign client;
 test-slow: ## compile the integrations, install foreign clients, and run all other tests
 	@FEATURES=$(FEATURES) scripts/test.sh slow $(ARGS)
 
-verify: ## check format, lints, project rules, docs and dependencies; writes nothing but build output
+verify: ## check format, lints, project rules, docs, dependencies and the generated reference; writes nothing but build output
 	cargo fmt --all --check
 	cargo clippy $(LINTED) --all-targets --no-deps --features $(FEATURES) --locked -- -D warnings
 	@# With --bin instead of -p, xtask shares its compiled dependencies with the tests.
@@ -61,6 +61,12 @@ verify: ## check format, lints, project rules, docs and dependencies; writes not
 	@# Without lock files, which nobody who installs a library reads, and which take a minute to resolve.
 	cargo package --no-verify --allow-dirty --exclude-lockfile -q
 	cargo update --workspace --locked -q --manifest-path testbed/fuzz/Cargo.toml
+	@$(MAKE) --no-print-directory build-tests ARGS=
+	cargo run -q --locked --bin xtask -- reference --check --program $(TARGET)/debug/tiebeam
+
+reference: ## generate the pages of docs/reference from the code; it builds the program as the tests do
+	@$(MAKE) --no-print-directory build-tests ARGS=
+	cargo run -q --locked --bin xtask -- reference --program $(TARGET)/debug/tiebeam
 
 fix: ## format, and fix what clippy can fix
 	cargo clippy $(LINTED) --all-targets --no-deps --features $(FEATURES) --fix --allow-dirty --allow-staged

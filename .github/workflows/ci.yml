@@ -23,9 +23,9 @@ jobs:
       fail-fast: false
       matrix:
         include:
-          - { name: verify, run: make verify }
+          # `verify` builds all tests, because it checks the reference against their program.
+          - { name: verify, run: make --keep-going verify test TEST_BUILD=whole }
           - { name: test, run: make test }
-          - { name: test-whole, run: make test TEST_BUILD=whole }
           - { name: test-slow, run: make test-slow }
           - { name: sanitize, run: make sanitize ARGS=--if-changed }
           - { name: demo, run: DEMO_EXIT=1 make demo }

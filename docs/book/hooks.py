@@ -99,6 +99,9 @@ class CommonMark:
             case "fence" | "code_block":
                 # Python-Markdown replaces the whole paragraph with what is stashed.
                 SubElement(parent, "p").text = self.stash.store(highlighted(token.content, token.info))
+            case "html_block" if token.content.startswith("<!--"):
+                # Generated pages begin with a comment, and MkDocs takes a page's title only from its first element.
+                pass
             case "html_block":
                 SubElement(parent, "p").text = self.stash.store(token.content)
             case "html_inline":

@@ -3,11 +3,18 @@
 //! Each page has a module with a function `render`, and an entry in `PAGES`. `render` returns the page from its title
 //! on; the comment above the title is added here.
 
+mod command_line;
+mod configuration;
 mod declarations;
 mod events;
+mod http;
 mod layout;
+mod markdown;
 mod metrics;
 mod problems;
+mod rustdoc;
+mod temporary_node;
+mod topic_settings;
 
 use std::path::Path;
 
@@ -17,8 +24,18 @@ use crate::{Finding, Tree};
 
 /// The folder of the pages.
 const FOLDER: &str = "docs/reference";
+/// Every generated page begins with this text.
+pub(crate) const MARK: &str = "<!-- `make reference` generates this page";
 
 const PAGES: &[Page] = &[
+    Page { name: "command-line", origin: "the help texts of the commands", render: command_line::render },
+    Page { name: "configuration", origin: "the fields of `Config` and of its sections", render: configuration::render },
+    Page { name: "http", origin: "the operations that tiebeam-api declares", render: http::render },
+    Page {
+        name: "topic-settings",
+        origin: "`SETTINGS` and `Preset` in tiebeam-topics",
+        render: topic_settings::render,
+    },
     Page {
         name: "metrics",
         origin: "the help texts of the metrics, and xtask's metrics.md.in",
@@ -68,7 +85,7 @@ impl Page {
     /// If the program fails, or the sources lack something that the page needs.
     pub fn generate(&self, sources: &Sources<'_>) -> anyhow::Result<String> {
         let body = (self.render)(sources).with_context(|| format!("cannot generate {}", self.path()))?;
-        let comment = format!("<!-- `make reference` generates this page from {}. Don't edit it. -->", self.origin);
+        let comment = format!("{MARK} from {}. Don't edit it. -->", self.origin);
         Ok(format!("{comment}\n\n{}\n", body.trim_end()))
     }
 
@@ -111,4 +128,42 @@ pub fn pages(names: &[&str]) -> anyhow::Result<Vec<&'static Page>> {
         page.with_context(|| format!("there is no generated page {name}; the pages are {}", known.join(", ")))
     };
     names.iter().map(find).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const PAGE: Page = Page { name: "a", origin: "b", render: |_| Ok("# A\n\nText.".to_owned()) };
+    const TEXT: &str = "<!-- `make reference` generates this page from b. Don't edit it. -->\n\n# A\n\nText.\n";
+
+    fn finding(committed: &str) -> Option<String> {
+        let tree = Tree::of(&[("docs/reference/a.md", committed)]);
+        let finding = PAGE.check(&Sources { tree: &tree, program: Path::new("") }).unwrap();
+        finding.map(|finding| finding.to_string())
+    }
+
+    #[test]
+    fn current_page_passes() {
+        assert_eq!(finding(TEXT), None);
+    }
+
+    #[test]
+    fn stale_page_is_reported_with_its_first_differing_line() {
+        assert_eq!(
+            finding(&TEXT.replace("# A", "# B")).unwrap(),
+            r##"docs/reference/a.md:3: the page is stale: it has "# B", but the code gives "# A""##
+        );
+        assert_eq!(
+            finding(&format!("{TEXT}\nMore.\n")).unwrap(),
+            r#"docs/reference/a.md:7: the page is stale: it has "More.", but the code gives nothing more"#
+        );
+    }
+
+    #[test]
+    fn pages_are_selected_by_name() {
+        assert_eq!(pages(&[]).unwrap().len(), PAGES.len());
+        assert_eq!(pages(&["http"]).unwrap()[0].path(), "docs/reference/http.md");
+        assert!(pages(&["htp"]).unwrap_err().to_string().starts_with("there is no generated page htp;"));
+    }
 }

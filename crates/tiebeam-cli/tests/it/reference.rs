@@ -1,63 +1,56 @@
-//! Compares the pages of `docs/reference` with the program.
+//! Checks what the generator of `docs/reference` can't know: the compiled defaults, and the routes that are served.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
-use tiebeam_node::topics::settings::{SETTINGS, Setting};
 use tiebeam_node::{Config, Node};
-
-use crate::EXE;
-use crate::limits::source_folders;
-
-/// Options that the page explains once for all commands.
-const COMMON_OPTIONS: [&str; 3] = ["--help", "--node", "--output"];
 
 fn repository() -> PathBuf {
     PathBuf::from(env!("CARGO_WORKSPACE_DIR"))
 }
 
-/// Returns the cells of each table row of a reference page whose first cell begins with code.
-pub(crate) fn rows(page: &str) -> Vec<Vec<String>> {
-    let text = std::fs::read_to_string(repository().join("docs/reference").join(page)).unwrap();
-    let rows = text.lines().filter(|line| line.starts_with("| `"));
-    rows.map(|row| row.trim_matches('|').split('|').map(|cell| cell.trim().to_owned()).collect()).collect()
+fn read_page(name: &str) -> String {
+    std::fs::read_to_string(repository().join("docs/reference").join(name)).unwrap()
 }
 
-/// Returns the text between the first two back quotes.
-pub(crate) fn code(cell: &str) -> String {
-    cell.split('`').nth(1).unwrap_or_default().to_owned()
+/// Returns the first two cells, without back quotes, of each table row that begins with code.
+fn first_cells(page: &str) -> Vec<(&str, &str)> {
+    let mut rows = Vec::new();
+    for row in page.lines().filter(|line| line.starts_with("| `")) {
+        let cells: Vec<&str> = row.split('|').map(|cell| cell.trim().trim_matches('`')).collect();
+        rows.push((cells[1], cells[2]));
+    }
+    rows
 }
 
-/// Fails if a key of the configuration were missing in `configuration.md`, or had another default there.
+/// Fails if the generator, which reads the sources, missed a key of the configuration or misread its default.
 #[test]
 fn configuration_has_every_key_and_its_default() {
     let toml::Value::Table(sections) = toml::Value::try_from(Config::default()).unwrap() else { panic!("no table") };
-    let mut keys = BTreeMap::from([("apps.NAME".to_owned(), String::new())]);
-    for (section, values) in sections.iter().filter(|(section, _)| *section != "apps") {
-        let values = values.as_table().unwrap();
-        keys.extend(values.iter().map(|(key, value)| (format!("{section}.{key}"), format_default(value))));
+    let mut keys = BTreeMap::new();
+    for (section, values) in &sections {
+        for (key, value) in values.as_table().unwrap() {
+            keys.insert(format!("{section}.{key}"), format_default(value));
+        }
     }
-    let page: BTreeMap<String, String> = rows("configuration.md")
-        .iter()
-        .filter(|row| code(&row[0]).contains('.'))
-        .map(|row| (code(&row[0]), row[1].replace([',', '`'], "").replace("none", "").replace("required", "")))
-        .collect();
-    assert_eq!(page, keys);
+
+    let page = read_page("configuration.md");
+    let mut documented = BTreeMap::new();
+    for (key, default) in first_cells(&page) {
+        let default = match default {
+            "none" | "required" | "0" => String::new(),
+            number if number.starts_with(|first: char| first.is_ascii_digit()) => number.replace('_', ""),
+            other => other.to_owned(),
+        };
+        documented.insert(key.to_owned(), default);
+    }
+    assert_eq!(documented, keys);
 }
 
-/// Fails if `topic-settings.md` said something else than the list of settings.
-#[test]
-fn topic_settings_are_those_of_the_code() {
-    let row = |of: &Setting| [&format!("`{}`", of.name), of.default, &of.values.to_string(), of.doc].map(str::to_owned);
-    let page: Vec<_> = rows("topic-settings.md").into_iter().filter(|row| row.len() == 4).collect();
-    assert_eq!(page, SETTINGS.iter().map(row).collect::<Vec<_>>());
-}
-
-/// Writes a default as the page does; nothing for a key that has none.
+/// Writes a default in TOML; nothing if it is empty or 0.
 fn format_default(value: &toml::Value) -> String {
     match value {
-        toml::Value::String(text) => text.clone(),
+        toml::Value::String(text) if text.is_empty() => String::new(),
         toml::Value::Array(values) if values.is_empty() => String::new(),
         toml::Value::Table(values) if values.is_empty() => String::new(),
         toml::Value::Integer(0) => String::new(),
@@ -65,60 +58,27 @@ fn format_default(value: &toml::Value) -> String {
     }
 }
 
-/// Fails if a command, an argument or an option were missing in `command-line.md`, or were no longer there.
-#[test]
-fn command_line_has_every_command_with_its_options() {
-    let mut commands = BTreeSet::new();
-    collect_commands(&mut Vec::new(), &mut commands);
-    let page: BTreeSet<String> =
-        rows("command-line.md").iter().map(|row| code(&row[0])).filter(|row| row.starts_with("tiebeam ")).collect();
-    let missing: Vec<_> = commands.difference(&page).map(|command| format!("| `{command}` | ... |")).collect();
-    let wrong: Vec<_> = page.difference(&commands).collect();
-    assert!(
-        missing.is_empty() && wrong.is_empty(),
-        "docs/reference/command-line.md lacks these rows:\n{}\nand has these, which are not commands: {wrong:#?}",
-        missing.join("\n")
-    );
-}
+/// Returns the methods of each path in `http.md`. Operations are headings, and other routes are rows of tables.
+pub(crate) fn documented_routes() -> BTreeMap<String, BTreeSet<String>> {
+    let page = read_page("http.md");
+    let mut routes: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
 
-/// Adds the command at `path` as the page writes it, and all commands below it, as `--help` shows them.
-fn collect_commands(path: &mut Vec<String>, commands: &mut BTreeSet<String>) {
-    let output = Command::new(EXE).args(&*path).arg("--help").output().unwrap();
-    let help = String::from_utf8(output.stdout).unwrap();
-    let usage = help.lines().find_map(|line| line.strip_prefix("Usage: ")).unwrap();
-    let section = |title: &str| -> Vec<&str> {
-        let lines = help.lines().skip_while(|line| *line != title).skip(1);
-        lines.take_while(|line| line.is_empty() || line.starts_with(' ')).collect()
-    };
-    // Usage also repeats required options, with their values behind them.
-    let words: Vec<&str> = usage.split(' ').skip(1 + path.len()).collect();
-    let arguments = words.iter().enumerate().filter(|(at, word)| {
-        let is_value = *at > 0 && words[at - 1].trim_start_matches('[').starts_with("--");
-        !word.contains("--") && !is_value && !["[OPTIONS]", "<COMMAND>", "[COMMAND]"].contains(word)
-    });
-    let arguments = arguments.map(|(_, word)| word.trim_matches(['[', ']', '<', '>', '.']).to_owned());
-    let options = section("Options:").into_iter().filter_map(|line| {
-        let option = line.split_whitespace().take(2).find(|word| word.starts_with("--"))?.trim_end_matches(',');
-        (!COMMON_OPTIONS.contains(&option)).then(|| format!("[{option}]"))
-    });
-    if !usage.contains("<COMMAND>") {
-        let words: Vec<String> =
-            ["tiebeam".to_owned()].into_iter().chain(path.clone()).chain(arguments).chain(options).collect();
-        commands.insert(words.join(" "));
+    let headings = page.lines().filter_map(|line| line.strip_prefix("### ")?.split_once(' '));
+    for (method, path) in headings.filter(|(_, path)| path.starts_with('/')) {
+        routes.entry(path.to_owned()).or_default().insert(method.to_owned());
     }
-    let below = section("Commands:").into_iter().filter(|line| line.starts_with("  ") && !line.starts_with("   "));
-    for command in below.filter_map(|line| line.split_whitespace().next()).filter(|command| *command != "help") {
-        path.push(command.to_owned());
-        collect_commands(path, commands);
-        path.pop();
+    for (path, methods) in first_cells(&page).into_iter().filter(|(path, _)| path.starts_with('/')) {
+        routes.entry(path.to_owned()).or_default().extend(methods.split(", ").map(str::to_owned));
     }
+    routes
 }
 
 /// Fails if a route of the HTTP server were missing in `http.md`, or had other methods there.
+/// Describe a new page of the dashboard in the doc comment of `tiebeam-dashboard/src/dashboard.rs`.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn http_has_every_route_with_its_methods() {
-    let folders = source_folders();
-    let source = read_sources(&folders["tiebeam_admin"]) + &read_sources(&folders["tiebeam_step_functions"]);
+    let folders = ["crates/control/tiebeam-admin/src", "crates/workflows/tiebeam-step-functions/src"];
+    let source = folders.map(|folder| read_sources(&repository().join(folder))).concat();
     let routes = source.split(".route(").skip(1).filter_map(|route| {
         let path = route.trim_start().strip_prefix('"')?.split('"').next()?.to_owned();
         // A route ends where the parentheses that it began with are closed.
@@ -135,15 +95,11 @@ async fn http_has_every_route_with_its_methods() {
     let mut routes: BTreeMap<String, BTreeSet<String>> = routes.collect();
     let node = Node::in_memory().await.unwrap();
     for (method, path) in node.declared_routes() {
-        routes.entry(path).or_default().insert(method);
+        // OpenAPI doesn't mark a parameter that takes the rest of the path.
+        routes.entry(path.replace("{*", "{")).or_default().insert(method);
     }
     node.stop().await;
-    let page: BTreeMap<String, BTreeSet<String>> = rows("http.md")
-        .iter()
-        .filter(|row| code(&row[0]).starts_with('/') && row.len() == 3)
-        .map(|row| (code(&row[0]), row[1].split(", ").map(str::to_owned).collect()))
-        .collect();
-    assert_eq!(page, routes);
+    assert_eq!(documented_routes(), routes);
 }
 
 /// Returns all Rust source below a folder, without its tests.

@@ -14,7 +14,7 @@ use tiebeam_testkit::{CLUSTER, COOKIE, NodeFile, Site, poll_until};
 
 use crate::access::{http_request, send};
 use crate::cluster::Cluster;
-use crate::reference::{code, rows};
+use crate::reference::documented_routes;
 
 /// The requests that need no right.
 const OPEN: [&str; 13] = [
@@ -97,15 +97,14 @@ fn refusals(file: &NodeFile) -> Vec<String> {
     entries.iter().filter(|of| of.is_refusal()).map(|of| format!("{} {} {}", of.by, of.method, of.path)).collect()
 }
 
-/// The table is that of the reference, which another test compares with the routes that are served.
+/// The routes are those of the reference, which another test compares with the routes that are served.
 #[test]
 fn every_route_refuses_a_user_without_rights_and_audits_that() {
     let cluster = WithAda::start();
     let mut requests = vec!["POST /services/a".to_owned()];
-    for row in rows("http.md").iter().filter(|row| code(&row[0]).starts_with('/') && row.len() == 3) {
-        let path = code(&row[0]);
+    for (path, methods) in documented_routes() {
         let path: Vec<_> = path.split('/').map(|part| if part.starts_with('{') { "a" } else { part }).collect();
-        requests.extend(row[1].split(", ").map(|method| format!("{method} {}", path.join("/"))));
+        requests.extend(methods.iter().map(|method| format!("{method} {}", path.join("/"))));
     }
     requests.retain(|request| !OPEN.contains(&request.as_str()));
     assert!(requests.len() > 200, "{requests:?}");

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use syn::visit::{self, Visit};
 
-use crate::{Finding, Tree, release};
+use crate::{Finding, Tree, reference, release};
 
 const FILE_LINES_MAX: usize = 1_000;
 const FUNCTION_LINES_MAX: usize = 70;
@@ -32,7 +32,7 @@ pub(super) fn check(tree: &Tree) -> Vec<Finding> {
     let mut findings = Vec::new();
     for (path, text) in tree.texts().filter(|(path, _)| !GENERATED.iter().any(|end| path.ends_with(end))) {
         let lines = text.lines().count();
-        if lines > FILE_LINES_MAX {
+        if lines > FILE_LINES_MAX && !text.starts_with(reference::MARK) {
             findings.push(Finding::file(path, format!("has {lines} lines, the limit is {FILE_LINES_MAX}")));
         }
     }
@@ -172,6 +172,11 @@ mod tests {
         let long = "//\n".repeat(1_001);
         assert_found(check, &[("a.rs", &long), ("Cargo.lock", &long)], &["a.rs: has 1001 lines, the limit is 1000"]);
         assert_found(check, &[("a.rs", &"//\n".repeat(1_000))], &[]);
+    }
+
+    #[test]
+    fn generated_page_may_be_long() {
+        assert_found(check, &[("a.md", &format!("{}{}", reference::MARK, "\n".repeat(1_001)))], &[]);
     }
 
     #[test]
