@@ -89,7 +89,7 @@ fn problems(route: &RouteView) -> Vec<ClusterProblem> {
     }
 
     if let Some(letters @ 1..) = route.dead_letters {
-        let remedy = format!("mend the cause, then run tiebeam route redrive {name}");
+        let remedy = format!("fix the cause, then run tiebeam route redrive {name}");
         problems.push(DEAD_LETTERS.of(name, format!("route {name} has dead letters: {letters}"), remedy));
     }
     problems

@@ -359,7 +359,7 @@ fn answer_requests(
                 } else {
                     tracing::debug!(%from, "call of a service refused: such calls have their share of the connections");
                     let reason = "calls of services have three quarters of this address's connections, their limit; \
-                                  hint: use the listener for services";
+                                  hint: use the ingress";
                     Ok(last_answer(StatusCode::SERVICE_UNAVAILABLE, reason))
                 };
                 Ok::<_, Infallible>(answer.map(|body| TrackedBody { body, _active_request: active_request }))

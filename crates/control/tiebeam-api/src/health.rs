@@ -59,8 +59,8 @@ impl HealthProblem {
         // A failure begins with the kind of its job.
         let job = failure.split(' ').next().unwrap_or_default().to_owned();
         let hint = match job.as_str() {
-            "verify" => "mend the cause, then run tiebeam backup verify",
-            _ => "mend the cause, then run tiebeam backup create",
+            "verify" => "fix the cause, then run tiebeam backup verify",
+            _ => "fix the cause, then run tiebeam backup create",
         };
         problems::problem(ProblemKind::BackupFailed, &job, failure, hint)
     }

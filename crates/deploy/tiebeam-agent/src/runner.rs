@@ -61,7 +61,7 @@ async fn restart_until_stopped(instance: Arc<Instance>, starter: Starter, exits:
         let pause = BACKOFF.delay(failures - 1, random());
         tracing::debug!(%instance, failures, lasted = ?now().since(began), ?pause, "instance restarts after a pause");
 
-        // Another version of a module may mend it.
+        // Another version of a module may fix it.
         let mut versions = instance.versions.subscribe();
         tokio::select! {
             biased;

@@ -73,7 +73,7 @@ fn problems(overview: Overview, may_be_restarting: impl Fn(&str) -> bool) -> Vec
     for OutboxView { to, problem, .. } in overview.outboxes {
         if let Some(error) = problem {
             let what = format!("effects of durable actors wait for {to}");
-            let remedy = "create, deploy or mend their destination, and they arrive; tiebeam durable list counts them";
+            let remedy = "create, deploy or fix their destination, and they arrive; tiebeam durable list counts them";
             problems.push(OUTBOX_BLOCKED.of(to, what, remedy).because(error));
         }
     }

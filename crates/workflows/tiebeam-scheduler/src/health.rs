@@ -75,7 +75,7 @@ async fn problems(records: Vec<Pair>, healthy: Arc<Mutex<Healthy>>, now_ms: i64)
 }
 
 fn failing(name: &str, cause: String) -> ClusterProblem {
-    let remedy = format!("tiebeam schedule show {name}; mend the cause, then trigger a run or wait for the next");
+    let remedy = format!("tiebeam schedule show {name}; fix the cause, then trigger a run or wait for the next");
     FAILING.of(name, format!("schedule {name} is failing"), remedy).because(cause)
 }
 

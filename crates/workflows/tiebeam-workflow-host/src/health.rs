@@ -110,7 +110,7 @@ fn failed(name: &str, letters: &DeadLetters) -> ClusterProblem {
 fn compensation_failing(name: &str, failing: &FailingCompensation) -> ClusterProblem {
     let what = format!("a compensation of {name} keeps failing or takes long");
     let remedy = format!(
-        "mend what it calls, or run tiebeam workflow skip-compensation; tiebeam workflow list --definition {name} \
+        "fix what it calls, or run tiebeam workflow skip-compensation; tiebeam workflow list --definition {name} \
          --status compensating"
     );
     COMPENSATION_FAILING.of(name, what, remedy).because(format!("{}: {}", failing.id, failing.error))

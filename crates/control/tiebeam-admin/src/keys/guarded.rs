@@ -159,7 +159,7 @@ impl GuardedKeys {
         match Settings::new(self.kv.clone(), "").set_schema(path, schema).await {
             // All settings are checked again, and the error quotes the first value that violates its own schema.
             Err(SettingsError::Refused { path, .. }) if self.is_restricted() && path.contains(SECRETS_PREFIX) => {
-                Err(Problem::invalid("a secret violates its schema; hint: ask an administrator to mend that first"))
+                Err(Problem::invalid("a secret violates its schema; hint: ask an administrator to fix that first"))
             }
             result => Ok(result?),
         }

@@ -40,7 +40,7 @@ pub(super) fn obstacle(
         )),
         Outlook::StaysWithData => needs_action("it stays with its data until the node is back, so accept the pause"),
         Outlook::HasFailedOn(other) => needs_action(&format!(
-            "it has failed on {other}, so mend the cause and run tiebeam deploy restart {}",
+            "it has failed on {other}, so fix the cause and run tiebeam deploy restart {}",
             tracked.record.name
         )),
         Outlook::NoOtherNode => needs_action("add a node that can run it, or accept the pause"),

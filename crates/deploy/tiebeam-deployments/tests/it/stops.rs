@@ -129,7 +129,7 @@ fn restart_tries_an_avoided_node_again() {
     cluster.agents[1].breaks = Some("web".to_owned());
     cluster.apply(spec("web", json!({ "count": 2 })));
     cluster.finish("web");
-    let remedy = "it has failed on edge-1, so mend the cause and run tiebeam deploy restart web";
+    let remedy = "it has failed on edge-1, so fix the cause and run tiebeam deploy restart web";
     assert_eq!(obstacles(&mut cluster), format!("{ONLY}; waiting won't help: {remedy}"));
     cluster.agents[1].breaks = None;
     cluster.restart("web");

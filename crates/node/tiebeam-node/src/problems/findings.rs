@@ -183,7 +183,7 @@ pub(super) async fn check_node(checks: &[Check], node: &str) -> Vec<Outcome> {
 pub(super) async fn check_cluster(checks: &[Check], state: &ClusterState) -> Vec<Outcome> {
     let (limit, remedy) = match state.health.group(GroupId::META.0) {
         Some(meta) if meta.has_lost_majority() => (OFFLINE_TIMEOUT, "bring back the keys, which are offline"),
-        _ => (CLUSTER_TIMEOUT, "mend the other problems first; if this lasts, look at the logs of the cores"),
+        _ => (CLUSTER_TIMEOUT, "fix the other problems first; if this lasts, look at the logs of the cores"),
     };
     let mut running = Vec::new();
     for check in checks {

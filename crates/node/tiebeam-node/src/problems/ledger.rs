@@ -184,7 +184,7 @@ impl Entry {
         problem.what = format!("{count} more problems of this kind: {}", problem.kind);
         problem.cause = None;
         problem.count = None;
-        problem.remedy = "mend the listed ones, and these take their place".to_owned();
+        problem.remedy = "fix the listed ones, and these take their place".to_owned();
         Self { problem, origin: Origin::reporter(), count, ..*self }
     }
 

@@ -56,7 +56,7 @@ fn link_obstacles(cluster: &Cluster, node: NodeId) -> Vec<String> {
     let relays = cores.iter().copied().filter(|core| cluster.can_relay(*core)).collect();
     let describe = |pair: [NodeId; 2]| {
         let [a, b] = pair.map(|end| name_of(&members, end));
-        format!("{a} and {b} can't reach each other without it, so mend their link first")
+        format!("{a} and {b} can't reach each other without it, so fix their link first")
     };
     Network::new(&cluster.links(), cores, relays).separated_without(node).into_iter().map(describe).collect()
 }

@@ -91,7 +91,7 @@ impl RunningNodes {
 /// would give up data that is still there.
 fn correct_remedy(problem: &mut ClusterProblem, reporter: &str, cores: &str) {
     if is_of(problem, ProblemKind::Offline) || is_of(problem, ProblemKind::UnderReplicated) {
-        problem.remedy = format!("mend the network between {reporter} and {cores}, and start any core that is down");
+        problem.remedy = format!("fix the network between {reporter} and {cores}, and start any core that is down");
     } else if is_of(problem, ProblemKind::NodeDown) && problem.remedy.contains("cluster recover") {
         "start it".clone_into(&mut problem.remedy);
     }
@@ -121,6 +121,6 @@ mod tests {
             problems.iter().map(|problem| format!("{} {}", problem.kind, problem.object.name)).collect();
         assert_eq!(listed, ["node_down core-3", "offline meta", "link_broken core-1/core-2"]);
         assert_eq!(problems[0].remedy, "start it");
-        assert_eq!(problems[1].remedy, "mend the network between core-1 and core-2, and start any core that is down");
+        assert_eq!(problems[1].remedy, "fix the network between core-1 and core-2, and start any core that is down");
     }
 }

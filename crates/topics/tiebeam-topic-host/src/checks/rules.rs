@@ -160,7 +160,7 @@ fn of_queue(survey: &Survey, topic: &str, queue: &str) -> Vec<ClusterProblem> {
 
     if dead_letters > 0 {
         let what = format!("queue {queue} of {topic} has dead letters: {dead_letters}");
-        let remedy = format!("mend the cause, then run tiebeam queue redrive {topic} {queue}");
+        let remedy = format!("fix the cause, then run tiebeam queue redrive {topic} {queue}");
         problems.push(QUEUE_DEAD_LETTERS.of(&object, what, remedy));
     }
     problems.extend(of_backlog(&backlog, topic, &format!("{topic}/queue:{queue}"), &format!("queue {queue}")));
@@ -222,6 +222,6 @@ fn dead_letters(name: &str, topic: &TopicSurvey) -> Option<ClusterProblem> {
         }
         _ => "tiebeam group redrive".to_owned(),
     };
-    let remedy = format!("mend the cause, then run {command}; delete the topic if its group or queue is gone");
+    let remedy = format!("fix the cause, then run {command}; delete the topic if its group or queue is gone");
     Some(DEAD_LETTERS.of(name, format!("{name} has records that no consumer could handle"), remedy))
 }

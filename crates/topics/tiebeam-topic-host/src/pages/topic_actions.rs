@@ -19,7 +19,7 @@ pub(super) fn forms(context: &Context, topic: &str) -> Markup {
     };
     actions.offer::<AlterTopicSettings>("set", "Change a setting", set);
     let delete = html! {
-        p { "Deletes all its records for good." }
+        p { "Deletes all its records permanently." }
         label { "Type the name of the topic" input name="confirmation" autocomplete="off" required; }
         (resource::delete_button("topic"))
     };

@@ -63,7 +63,7 @@ impl Wf {
             return Err(ContinueError::InputTooLarge { bytes: input.len() });
         }
 
-        // After the commit, no corrected code could mend the input.
+        // After the commit, no corrected code could fix the input.
         let input_check = self.run.state().input_check;
         if let Some(check) = input_check {
             check(&input).map_err(ContinueError::UnreadableInput)?;

@@ -8,7 +8,7 @@ use crate::problems::findings::Outcome;
 const FAILING: ProblemType = ProblemType::critical("route_failing", "route", Area::Topics);
 
 fn failing(name: impl Into<String>) -> ClusterProblem {
-    FAILING.of(name, "it fails", "mend it")
+    FAILING.of(name, "it fails", "fix it")
 }
 
 fn found(problems: impl IntoIterator<Item = ClusterProblem>) -> Findings {
@@ -74,7 +74,7 @@ fn event_names_the_problem_without_its_cause() {
     let event = recorder.drain().remove(0);
     assert_eq!(event.correlation.as_deref(), Some("route_failing/a"));
     let expected = json!({ "kind": "route_failing", "area": "topics", "object": { "kind": "route", "name": "a" },
-        "severity": "critical", "since_ms": 1, "what": "it fails", "remedy": "mend it" });
+        "severity": "critical", "since_ms": 1, "what": "it fails", "remedy": "fix it" });
     assert_eq!(event.data, expected);
 }
 
@@ -93,7 +93,7 @@ fn flood_is_counted_and_displaces_no_listed_problem() {
 #[test]
 fn shares_of_one_round_add_up() {
     let share = |count, since_ms| {
-        let mut problem = FAILING.of("a", "records fail", "mend it").since(since_ms);
+        let mut problem = FAILING.of("a", "records fail", "fix it").since(since_ms);
         problem.set_count(count);
         problem
     };
