@@ -13,14 +13,14 @@ mod markdown;
 mod metrics;
 mod problems;
 mod rustdoc;
+mod sources;
 mod temporary_node;
 mod topic_settings;
 
-use std::path::Path;
-
 use anyhow::Context;
 
-use crate::{Finding, Tree};
+pub use self::sources::Sources;
+use crate::Finding;
 
 /// The folder of the pages.
 const FOLDER: &str = "docs/reference";
@@ -52,15 +52,6 @@ const PAGES: &[Page] = &[
         render: problems::render,
     },
 ];
-
-/// What the pages are generated from.
-#[derive(Clone, Copy, Debug)]
-pub struct Sources<'a> {
-    /// The files of the repository.
-    pub tree: &'a Tree,
-    /// The program `tiebeam`, built from these files.
-    pub program: &'a Path,
-}
 
 /// A generated page.
 #[derive(Debug)]
@@ -132,7 +123,10 @@ pub fn pages(names: &[&str]) -> anyhow::Result<Vec<&'static Page>> {
 
 #[cfg(test)]
 mod tests {
+    use std::path::Path;
+
     use super::*;
+    use crate::Tree;
 
     const PAGE: Page = Page { name: "a", origin: "b", render: |_| Ok("# A\n\nText.".to_owned()) };
     const TEXT: &str = "<!-- `make reference` generates this page from b. Don't edit it. -->\n\n# A\n\nText.\n";

@@ -7,8 +7,8 @@ use std::path::Path;
 use anyhow::Context;
 
 use self::help::{Entry, Help};
-use super::Sources;
 use super::markdown::{Markdown, change_prose, escape, link_to_heading, sentence};
+use super::sources::Sources;
 use super::temporary_node::output_of;
 
 const INTRODUCTION: &str = "\

@@ -11,7 +11,8 @@ use toml::Value;
 
 use self::defaults::{default_of, type_name};
 use super::markdown::{Markdown, link_to_heading};
-use super::{Sources, rustdoc};
+use super::rustdoc;
+use super::sources::Sources;
 use crate::Tree;
 
 const CONFIG: &str = "crates/node/tiebeam-node/src/config.rs";

@@ -9,8 +9,9 @@ use serde_json::Value;
 
 use self::schema::{add_type, description, items, type_of};
 use super::markdown::{Markdown, capitalised, escape, link_to_heading, sentence};
+use super::rustdoc;
+use super::sources::Sources;
 use super::temporary_node::TemporaryNode;
-use super::{Sources, rustdoc};
 
 const INTRODUCTION: &str = "\
 # HTTP API

@@ -3,8 +3,8 @@
 use anyhow::Context;
 use serde_json::{Value, json};
 
-use super::Sources;
 use super::markdown::{Markdown, escape, sentence};
+use super::sources::Sources;
 use super::temporary_node::TemporaryNode;
 
 const INTRODUCTION: &str = "\
