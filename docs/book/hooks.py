@@ -31,8 +31,8 @@ SOURCE_URL = os.environ.get("SOURCE_URL", "").rstrip("/")
 SOURCE_SCHEME = "source:"
 # The theme can load scripts from other hosts. With this policy, the browser refuses them.
 CONTENT_POLICY = "default-src 'self' 'unsafe-inline' data:"
-# A match in a decision record counts this much, so that it ranks below the same match in any other page.
-DECISION_BOOST = 0.01
+# The pages below this tab of the navigation are left out of the search, where they would crowd out the manual.
+CONTRIBUTORS_TAB = "For contributors"
 # The theme leaves stop words out of its index, but not out of a query, where it takes each word as a prefix: "a" finds "admin".
 # This runs before the theme's listener, and drops them. It keeps the last word, which the reader may still be typing.
 DROP_STOP_WORDS = """\
@@ -202,8 +202,8 @@ def on_config(config: Any) -> None:
 def on_page_markdown(markdown: str, page: Any, **_: Any) -> str:
     extension.path = page.file.src_uri
     extension.text = markdown
-    if page.file.src_uri.startswith("adr/"):
-        page.meta["search"] = {"boost": DECISION_BOOST}
+    if any(section.title == CONTRIBUTORS_TAB for section in page.ancestors):
+        page.meta["search"] = {"exclude": True}
     # Python-Markdown runs no step on an empty page, and `CommonMark` discards this text.
     return "unused"
 

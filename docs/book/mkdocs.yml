@@ -39,42 +39,38 @@ nav:
       - known-issues.md
       - concepts/glossary.md
   - Build:
-      - Actors and state:
-          - guides/actors.md
-          - guides/clusters.md
-          - guides/durable-actors.md
+      - In any language:
+          - guides/applications.md
+          - guides/services.md
+          - guides/models.md
           - guides/keys.md
-          - guides/crdts-and-gossip.md
-          - guides/programs.md
-          - guides/errors.md
-      - Topics:
           - guides/topics.md
+          - guides/schemas.md
+          - guides/transactions.md
           - guides/consumer-groups.md
           - guides/queues.md
           - guides/routes.md
-          - guides/transactions.md
-          - guides/pipelines.md
-          - guides/schemas.md
           - guides/bridges.md
           - guides/graph-databases.md
-      - Workflows:
           - guides/workflows.md
-          - guides/workflows-in-rust.md
           - guides/schedules.md
-      - Services and other programs:
-          - guides/services.md
-          - guides/hosting.md
-          - guides/delivery.md
+          - guides/retries.md
+          - guides/admin-clients.md
+      - In Rust:
+          - guides/actors.md
+          - guides/clusters.md
+          - guides/durable-actors.md
+          - guides/programs.md
+          - guides/workflows-in-rust.md
+          - guides/pipelines.md
+          - guides/crdts-and-gossip.md
           - guides/modules.md
-          - guides/models.md
           - guides/ports.md
           - guides/containers.md
-          - guides/admin-clients.md
   - Coming from:
       - guides/from-erlang.md
       - guides/from-tokio.md
       - guides/kafka.md
-      - guides/kafka-groups.md
       - guides/workflows-from-aws.md
   - Operate:
       - Set up:
@@ -89,13 +85,11 @@ nav:
           - operations/https.md
       - Monitor:
           - guides/dashboard.md
-          - operations/health.md
           - guides/watching.md
           - operations/supervision.md
           - operations/programs.md
           - operations/workflows.md
       - Change and scale:
-          - operations/procedures.md
           - operations/nodes.md
           - operations/disks.md
           - operations/resources.md
@@ -109,23 +103,26 @@ nav:
           - operations/faults.md
   - Reference:
       - Interfaces:
+          - reference/conventions.md
           - reference/command-line.md
           - reference/configuration.md
           - reference/http.md
       - Topics:
           - reference/topics.md
           - reference/topic-settings.md
+          - reference/schema-formats.md
           - Routes in detail: reference/routes.md
           - Bridges in detail: reference/bridges.md
           - reference/kafka.md
       - Workflows:
-          - reference/workflows.md
+          - Workflows in detail: reference/workflows.md
           - reference/bindings.md
           - reference/step-functions.md
-      - Actors and services:
-          - reference/messages.md
+      - Services and actors:
           - reference/deployments.md
+          - reference/ingress.md
           - reference/models.md
+          - reference/messages.md
       - Monitoring:
           - reference/metrics.md
           - reference/events.md
@@ -134,9 +131,11 @@ nav:
       - Sizes and speed:
           - reference/limits.md
           - benchmarks.md
-  - Contributing:
+  # hooks.py leaves the pages of this tab out of the search, and knows it by its title.
+  - For contributors:
       - CONTRIBUTING.md
       - architecture.md
+      - invariants.md
       - protocols.md
       - failures.md
       - Decisions:
