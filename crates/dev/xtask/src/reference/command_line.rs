@@ -108,11 +108,15 @@ fn add_command(page: &mut Markdown, command: &Command, heading_mark: &str) {
 }
 
 /// Returns whether a command only repeats a global option. Some give `--node` or `--output` a meaning of their own.
+///
+/// The top-level help words these two differently from the commands, so their defaults identify them, not their texts.
 fn is_global(option: &Entry) -> bool {
-    let (text, notes) = option.text_and_notes();
+    let (_, notes) = option.text_and_notes();
+    let note = |wanted: &str| notes.iter().find(|(label, _)| label == wanted).map(|(_, value)| value.as_str());
+
     match option.name.split(' ').next() {
-        Some("--node") => text.starts_with("HTTP address of a node"),
-        Some("--output") => notes.iter().any(|(label, value)| label == "default" && value == "table"),
+        Some("--node") => note("env").is_some() && note("default").is_some(),
+        Some("--output") => note("default") == Some("table"),
         _ => option.section == CONNECTION_SECTION,
     }
 }
@@ -215,6 +219,9 @@ Options:
       --node <NODE>
           HTTP address of a node
 
+          [env: TIEBEAM_NODE=]
+          [default: 127.0.0.1:4000]
+
       --by <BY>
           The order
 
@@ -269,5 +276,18 @@ tiebeam topic describe orders
         assert!(page.contains("| Topics | [`topic`](#tiebeam-topic) |"), "{page}");
         let (_, commands) = page.split_once("| `--node <NODE>` | HTTP address of a node. |\n\n").unwrap();
         assert_eq!(commands, PAGE);
+    }
+
+    #[test]
+    fn global_options_are_recognised_whatever_their_words() {
+        let is_global_option = |line: &str| {
+            let help = Help::parse(&format!("Usage: a\n\nOptions:\n      {line}\n")).unwrap();
+            is_global(&help.entries[0])
+        };
+
+        assert!(is_global_option("--node <NODE>  Any words [env: TIEBEAM_NODE=] [default: 127.0.0.1:4000]"));
+        assert!(is_global_option("--output <OUTPUT>  Any words [default: table]"));
+        assert!(!is_global_option("--node <NODE>  HTTP address of a node to compare with [env: TIEBEAM_NODE=]"));
+        assert!(!is_global_option("--output <OUTPUT>  Without it, list prints JSON"));
     }
 }

@@ -6,6 +6,7 @@ use anyhow::Context;
 use proc_macro2::Span;
 use syn::{Attribute, Expr, ExprLit, Item, Lit, Meta};
 
+use super::rustdoc;
 use crate::Tree;
 
 /// A line of a source file, for error messages.
@@ -81,17 +82,10 @@ fn is_test_module(item: &Item) -> bool {
 
 /// Returns the paragraphs of a doc comment, each as one line.
 pub(super) fn doc_paragraphs(attributes: &[Attribute]) -> Vec<String> {
-    let mut lines = Vec::new();
-    for attribute in attributes {
-        if let Meta::NameValue(doc) = &attribute.meta
-            && doc.path.is_ident("doc")
-            && let Some(line) = string_literal(&doc.value)
-        {
-            lines.push(line.trim().to_owned());
-        }
-    }
+    let comment = rustdoc::comment(attributes);
+    let lines: Vec<&str> = comment.lines().map(str::trim).collect();
 
-    let paragraphs = lines.split(String::is_empty).filter(|paragraph| !paragraph.is_empty());
+    let paragraphs = lines.split(|line| line.is_empty()).filter(|paragraph| !paragraph.is_empty());
     paragraphs.map(|paragraph| paragraph.join(" ")).collect()
 }
 
@@ -139,5 +133,11 @@ mod tests {
     fn lines_of_a_paragraph_are_joined() {
         let item: syn::ItemConst = syn::parse_str("/// One\n/// two.\n///\n/// Three.\nconst A: u8 = 1;").unwrap();
         assert_eq!(doc_paragraphs(&item.attrs), ["One two.", "Three."]);
+    }
+
+    #[test]
+    fn paragraphs_have_no_links_to_items() {
+        let item: syn::ItemConst = syn::parse_str("/// See [`B`] and\n/// [c](Self::c).\nconst A: u8 = 1;").unwrap();
+        assert_eq!(doc_paragraphs(&item.attrs), ["See `B` and c."]);
     }
 }

@@ -4,13 +4,15 @@
 //! happened. A paragraph that begins with `Data:` lists the fields, or with `Gathered data:` if the event is gathered.
 //!
 //! A text constant is one of these if its name ends in `EVENT`, or if the router knows its value as a kind.
+//! In a file that records events, any other text that looks like a kind is an error, because the page would miss it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Context;
+use proc_macro2::{TokenStream, TokenTree};
 use syn::spanned::Spanned;
 use syn::visit::{self, Visit};
-use syn::{Attribute, Expr, Ident};
+use syn::{Attribute, Expr, Ident, Lit};
 
 use super::Sources;
 use super::declarations::{Location, doc_paragraphs, ensure_no_errors, parse_product, path_names, string_literal};
@@ -24,14 +26,16 @@ const KINDS: &str = "CLUSTER_KINDS";
 
 pub(super) fn render(sources: &Sources<'_>) -> anyhow::Result<String> {
     let mut reader = Reader::default();
-    let words = [KINDS, "EVENT", "_KIND", "Event::new", "Occurrence::new"];
+    let words = [KINDS, "EVENT", "_KIND", "Event::new", "Occurrence::new", ".record"];
     for (path, file) in parse_product(sources.tree, &words)? {
         reader.path = path;
         reader.visit_file(&file);
     }
 
+    let mut errors = reader.unknown_kinds();
+    errors.append(&mut reader.errors);
+
     let mut rows = Vec::new();
-    let mut errors = reader.errors;
     let mut undeclared = reader.kinds;
     for constant in reader.constants {
         let Constant { name, value, location, .. } = &constant;
@@ -79,15 +83,74 @@ struct Reader<'a> {
     constants: Vec<Constant>,
     /// The entries of [`KINDS`].
     kinds: BTreeMap<String, Location>,
+    /// The string literals that have the form of a kind.
+    candidates: Vec<Candidate<'a>>,
+    /// The files that create an event, call a method `record..`, or have a constant `..EVENT`.
+    recording_files: BTreeSet<&'a str>,
     errors: Vec<String>,
 }
 
+/// A string literal that may be the kind of an event.
+struct Candidate<'a> {
+    text: String,
+    path: &'a str,
+    location: Location,
+}
+
+/// Returns whether `text` is lower-case words with dots between them, and not the name of a file such as `node.toml`.
+fn has_form_of_kind(text: &str) -> bool {
+    let is_word =
+        |word: &str| !word.is_empty() && word.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-'));
+    text.contains('.') && text.split('.').all(is_word) && text.rsplit('.').next() != Some("toml")
+}
+
+fn first_word(kind: &str) -> &str {
+    kind.split('.').next().unwrap_or_default()
+}
+
 impl Reader<'_> {
-    fn read_constant(&mut self, name: &Ident, attributes: &[Attribute], value: &Expr) {
-        if let Some(value) = string_literal(value) {
-            let location = Location::new(self.path, name.span());
-            let paragraphs = doc_paragraphs(attributes);
-            self.constants.push(Constant { name: name.to_string(), value, paragraphs, location });
+    /// Returns an error for each text in a recording file that begins like a known kind, but isn't one.
+    fn unknown_kinds(&self) -> Vec<String> {
+        let first_words: BTreeSet<&str> = self.kinds.keys().map(|kind| first_word(kind)).collect();
+
+        let mut errors = Vec::new();
+        for Candidate { text, path, location } in &self.candidates {
+            let is_unknown = first_words.contains(first_word(text)) && !self.kinds.contains_key(text);
+            if is_unknown && self.recording_files.contains(path) {
+                errors.push(format!(
+                    "{location}: {text} looks like a kind of event; name it by a documented constant `..._EVENT`"
+                ));
+            }
+        }
+        errors
+    }
+
+    fn read_constant(&mut self, name: &Ident, attributes: &[Attribute], expression: &Expr) {
+        let Some(value) = string_literal(expression) else {
+            self.visit_expr(expression);
+            return;
+        };
+
+        // `render` checks the value of a constant `..EVENT`, with a more exact message.
+        if name.to_string().ends_with("EVENT") {
+            self.recording_files.insert(self.path);
+        } else {
+            self.visit_expr(expression);
+        }
+
+        let location = Location::new(self.path, name.span());
+        let paragraphs = doc_paragraphs(attributes);
+        self.constants.push(Constant { name: name.to_string(), value, paragraphs, location });
+    }
+
+    /// Reads the literals in the arguments of a macro, which `syn` doesn't parse.
+    fn read_tokens(&mut self, tokens: TokenStream) {
+        for token in tokens {
+            match token {
+                TokenTree::Group(group) => self.read_tokens(group.stream()),
+                TokenTree::Literal(literal) => self.visit_lit(&Lit::new(literal)),
+                TokenTree::Ident(_) | TokenTree::Punct(_) => {}
+            }
         }
     }
 
@@ -117,14 +180,44 @@ impl Visit<'_> for Reader<'_> {
 
     /// Finds events that are recorded without a constant, which the page would miss.
     fn visit_expr_call(&mut self, call: &syn::ExprCall) {
-        let function = path_names(&call.func).join("::");
-        if ["Event::new", "Occurrence::new"].contains(&function.as_str())
-            && let Some(kind) = call.args.first().and_then(string_literal)
-        {
-            let location = Location::new(self.path, call.span());
-            self.errors.push(format!("{location}: name {kind} by a documented constant `..._EVENT`"));
+        let names = path_names(&call.func);
+        let creates_event = names == ["Event", "new"] || names == ["Occurrence", "new"];
+        let spawns_task = names.last().is_some_and(|name| name == "spawn");
+        if creates_event {
+            self.recording_files.insert(self.path);
         }
-        visit::visit_expr_call(self, call);
+
+        self.visit_expr(&call.func);
+        for (index, argument) in call.args.iter().enumerate() {
+            match string_literal(argument) {
+                Some(kind) if creates_event && index == 0 => {
+                    let location = Location::new(self.path, call.span());
+                    self.errors.push(format!("{location}: name {kind} by a documented constant `..._EVENT`"));
+                }
+                // The names of tasks, such as `node.joining`, have the same form as kinds.
+                Some(_) if spawns_task => {}
+                _ => self.visit_expr(argument),
+            }
+        }
+    }
+
+    fn visit_expr_method_call(&mut self, call: &syn::ExprMethodCall) {
+        if call.method.to_string().starts_with("record") {
+            self.recording_files.insert(self.path);
+        }
+        visit::visit_expr_method_call(self, call);
+    }
+
+    fn visit_macro(&mut self, invocation: &syn::Macro) {
+        self.read_tokens(invocation.tokens.clone());
+    }
+
+    fn visit_lit_str(&mut self, literal: &syn::LitStr) {
+        let text = literal.value();
+        if has_form_of_kind(&text) {
+            let location = Location::new(self.path, literal.span());
+            self.candidates.push(Candidate { text, path: self.path, location });
+        }
     }
 }
 
@@ -179,5 +272,31 @@ mod tests {
             "crates/a/src/lib.rs:1: node.c needs a documented constant `..._EVENT` where it is recorded",
         ];
         assert_eq!(render_source(source).unwrap_err().to_string(), expected.join("\n"));
+    }
+
+    #[test]
+    fn unknown_kinds_are_errors_wherever_a_recording_file_has_them() {
+        let source = r#"const CLUSTER_KINDS: &[&str] = &["node.a"];
+            #[doc = "A.\n\nData: none."] const A_KIND: &str = "node.a";
+            const B_KIND: &str = "node.b";
+            fn c(&self) { self.record("node.c-d", data); }
+            fn e() { let kinds = vec![("node.e.f", 1)]; }"#;
+        let expected = [(3, "node.b"), (4, "node.c-d"), (5, "node.e.f")].map(|(line, kind)| {
+            let hint = "name it by a documented constant `..._EVENT`";
+            format!("crates/a/src/lib.rs:{line}: {kind} looks like a kind of event; {hint}")
+        });
+        assert_eq!(render_source(source).unwrap_err().to_string(), expected.join("\n"));
+    }
+
+    #[test]
+    fn tasks_files_tests_and_files_that_record_nothing_may_have_texts_like_kinds() {
+        let recording = r#"const CLUSTER_KINDS: &[&str] = &["node.a"];
+            #[doc = "A.\n\nData: none."] const A_EVENT: &str = "node.a";
+            fn b() { spawn("node.task", read(["node.a", "node.toml", "node.", "node.b is wrong", "other.b"])); }
+            #[cfg(test)] mod tests { fn c() { events.record("node.c"); } }"#;
+        let other = r#"const EVENTS_MAX: u8 = 1; const KEY: &str = "node.dir";"#;
+
+        let files = [("crates/a/src/lib.rs", recording), ("crates/a/src/other.rs", other), (LAYOUT, "{{ node. }}")];
+        render(&Sources { tree: &Tree::of(&files), program: Path::new("") }).unwrap();
     }
 }
