@@ -285,6 +285,22 @@ impl Cluster {
         request::send(&self.node, to, service, body, timeout).await
     }
 
+    /// As [`Cluster::request`], for a short request with a large response: once that has begun to arrive, `timeout` no
+    /// longer applies.
+    ///
+    /// # Errors
+    /// As [`Cluster::request`].
+    #[doc(hidden)]
+    pub fn request_patiently(
+        &self,
+        to: NodeId,
+        service: Service,
+        body: Bytes,
+        timeout: Duration,
+    ) -> BoxFuture<'_, Result<Bytes, RequestError>> {
+        request::send_patiently(&self.node, to, service, body, timeout)
+    }
+
     /// Connects to a node unless there is a connection. If this fails, a request that follows it was certainly not
     /// sent.
     ///

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use tiebeam_net::{FRAME_BYTES_MAX, Service};
+use tiebeam_net::{FRAME_BYTES_MAX, Patience, Service};
 use tiebeam_registry::request::RequestError;
 use tiebeam_wire::NodeId;
 
@@ -23,16 +23,41 @@ pub(crate) fn send(
 ) -> BoxFuture<'_, Result<Bytes, RequestError>> {
     Box::pin(async move {
         tiebeam_world::consume_budget().await;
-        let answer = async {
-            if to == node.me.node {
-                return handle_here(node, service, body).await;
-            }
-            let peer = on_demand::connect(node, to).await?;
-            let (sent_as, body) = traced::request(&peer, service, body);
-            peer.request(sent_as, body).await.map_err(|error| RequestError::from_net(error, to, service))
-        };
+        let answer = exchange(node, to, service, body, None);
         tiebeam_world::timeout(timeout, answer).await.unwrap_or(Err(RequestError::Timeout(to)))
     })
+}
+
+/// As [`send`], but `timeout` ends only the wait for the beginning of the response.
+pub(crate) fn send_patiently(
+    node: &Arc<Node>,
+    to: NodeId,
+    service: Service,
+    body: Bytes,
+    timeout: Duration,
+) -> BoxFuture<'_, Result<Bytes, RequestError>> {
+    Box::pin(async move {
+        tiebeam_world::consume_budget().await;
+        let patience = Patience::default();
+        let answer = exchange(node, to, service, body, Some(patience.clone()));
+        patience.wait(timeout, answer).await.unwrap_or(Err(RequestError::Timeout(to)))
+    })
+}
+
+async fn exchange(
+    node: &Arc<Node>,
+    to: NodeId,
+    service: Service,
+    body: Bytes,
+    patience: Option<Patience>,
+) -> Result<Bytes, RequestError> {
+    if to == node.me.node {
+        return handle_here(node, service, body).await;
+    }
+
+    let peer = on_demand::connect(node, to).await?;
+    let (sent_as, body) = traced::request(&peer, service, body);
+    peer.request_with(sent_as, body, patience).await.map_err(|error| RequestError::from_net(error, to, service))
 }
 
 /// Connects to another node if necessary.

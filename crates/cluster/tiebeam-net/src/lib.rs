@@ -75,7 +75,7 @@ pub use handshake::Candidate;
 pub use identity::{Identity, IdentityError, NAME_BYTES_MAX};
 pub use lane::{LANES, Lane, SendError};
 pub use path::NetworkPath;
-pub use peer::{Declined, Handler, LaneSender, Peer, RequestError};
+pub use peer::{Declined, Handler, LaneSender, Patience, Peer, RequestError};
 pub use pem::PemError;
 pub use probe::{PathProbe, PathProbes};
 pub use quic::Polled;

@@ -2,6 +2,7 @@
 
 mod inbound;
 mod lane_sender;
+mod patience;
 mod request;
 mod response;
 mod short_requests;
@@ -20,6 +21,7 @@ use tiebeam_world::lock;
 use tokio::sync::Semaphore;
 
 pub use lane_sender::LaneSender;
+pub use patience::Patience;
 pub use response::RequestError;
 
 use self::short_requests::ShortRequests;
@@ -152,7 +154,21 @@ impl Peer {
     /// # Errors
     /// [`RequestError`].
     pub fn request(&self, service: Service, body: Bytes) -> BoxFuture<'_, Result<Bytes, RequestError>> {
-        Box::pin(request::request(&self.inner, service, body))
+        Box::pin(request::request(&self.inner, service, body, None))
+    }
+
+    /// As [`Peer::request`]. If `body` has at most 32 KiB, `patience` learns when a large response begins to arrive.
+    ///
+    /// # Errors
+    /// [`RequestError`].
+    #[doc(hidden)]
+    pub fn request_with(
+        &self,
+        service: Service,
+        body: Bytes,
+        patience: Option<Patience>,
+    ) -> BoxFuture<'_, Result<Bytes, RequestError>> {
+        Box::pin(request::request(&self.inner, service, body, patience))
     }
 
     /// Returns the sender for `lane`, which is the same lane for each call.
@@ -249,6 +265,14 @@ impl Peer {
     #[must_use]
     pub fn datagrams_received(&self) -> u64 {
         self.inner.connection.datagrams_received()
+    }
+
+    /// Returns how many bytes the connection may have in flight now. That is about what its path carries in a round
+    /// trip.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn congestion_window(&self) -> u64 {
+        self.inner.connection.congestion_window()
     }
 
     /// Returns whether large requests or responses keep taking more than 5 s to reach the peer.

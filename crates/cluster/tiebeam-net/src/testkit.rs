@@ -1,8 +1,12 @@
-//! Support for tests and fuzzing: the messages that an attacker would write, and every decoder.
+//! Support for tests and fuzzing: the messages that an attacker would write, every decoder, and a slow link.
 
 use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
 use tiebeam_wire::{Incarnation, NodeId, Role};
+use tokio::net::UdpSocket;
 
 use crate::hello::{Binding, ConnectionEnd, Hello};
 use crate::version::{HelloLayout, ProtocolSupport, Versions};
@@ -15,7 +19,7 @@ use crate::{Cookie, Credentials, DenyList, DenyListEntry, Identity, tls};
 #[must_use]
 pub fn client(credentials: &Credentials) -> quinn::ClientConfig {
     let config = tls::client(credentials, Versions::OURS).expect("the test's credentials can be used");
-    quinn::ClientConfig::new(std::sync::Arc::new(config))
+    quinn::ClientConfig::new(Arc::new(config))
 }
 
 /// Returns the server configuration of a node with `credentials`.
@@ -25,7 +29,7 @@ pub fn client(credentials: &Credentials) -> quinn::ClientConfig {
 #[must_use]
 pub fn server(credentials: &Credentials) -> quinn::ServerConfig {
     let config = tls::server(credentials, Versions::OURS).expect("the test's credentials can be used");
-    quinn::ServerConfig::with_crypto(std::sync::Arc::new(config))
+    quinn::ServerConfig::with_crypto(Arc::new(config))
 }
 
 /// Returns the hello of a node with `credentials` that has dialled `acceptor` through `connection`.
@@ -110,4 +114,38 @@ pub fn decode_join(bytes: &[u8]) {
 
 fn binding() -> Binding {
     Binding { dialler: NodeId(2), acceptor: NodeId(1), exporter: [7; 32] }
+}
+
+/// Forwards datagrams between a client and `to`, one each millisecond. Returns its address, and the number of bytes
+/// that the client has sent.
+///
+/// # Panics
+/// If loopback has no free port.
+pub async fn slow_link(to: SocketAddr) -> (SocketAddr, Arc<AtomicUsize>) {
+    let front = UdpSocket::bind("127.0.0.1:0").await.expect("loopback has a free port");
+    let back = UdpSocket::bind("127.0.0.1:0").await.expect("loopback has a free port");
+    let address = front.local_addr().expect("loopback has a free port");
+    let sent = Arc::<AtomicUsize>::default();
+    let counted = Arc::clone(&sent);
+    tiebeam_world::spawn("test.link", async move {
+        let mut client = None;
+        let mut outbound = vec![0; 65_536];
+        let mut inbound = vec![0; 65_536];
+        loop {
+            tokio::select! {
+                Ok((bytes, from)) = front.recv_from(&mut outbound) => {
+                    client = Some(from);
+                    counted.fetch_add(bytes, Ordering::Relaxed);
+                    let _ = back.send_to(&outbound[..bytes], to).await;
+                    tiebeam_world::sleep(Duration::from_millis(1)).await;
+                }
+                Ok((bytes, _)) = back.recv_from(&mut inbound) => {
+                    if let Some(client) = client {
+                        let _ = front.send_to(&inbound[..bytes], client).await;
+                    }
+                }
+            }
+        }
+    });
+    (address, sent)
 }

@@ -7,7 +7,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use tiebeam_cluster::Service;
-use tiebeam_net::AdminConnector;
+use tiebeam_net::{AdminConnector, Patience};
 use tiebeam_topics::fetch::FetchTransport;
 use tiebeam_wire::NodeId;
 
@@ -20,19 +20,20 @@ impl FetchTransport for ClientTransport {
     fn fetch(&self, to: NodeId, body: Bytes, timeout: Duration) -> BoxFuture<'static, Result<Bytes, String>> {
         let connector = Arc::clone(&self.connector);
         async move {
+            let patience = Patience::default();
             let answer = async {
                 let peer = connector.peer().await.map_err(|refusal| refusal.to_string())?;
                 let mut request = BytesMut::with_capacity(8 + body.len());
                 request.put_u64_le(to.0);
                 request.put_slice(&body);
-                let answer = peer.request(Service::TOPICS, request.freeze()).await;
+                let answer = peer.request_with(Service::TOPICS, request.freeze(), Some(patience.clone())).await;
                 if answer.is_err() {
                     // Another node may be able to reach the replica.
                     connector.leave(&peer).await;
                 }
                 answer.map_err(|error| error.to_string())
             };
-            tiebeam_world::timeout(timeout, answer).await.map_err(|elapsed| elapsed.to_string())?
+            patience.wait(timeout, answer).await.ok_or_else(|| format!("{to} didn't answer in time"))?
         }
         .boxed()
     }

@@ -53,7 +53,10 @@ pub(crate) fn serve(
         async move {
             let to = NodeId(body.try_get_u64_le().map_err(|_| "request is too short".to_owned())?);
             let to = successor(&layout, to, &body).unwrap_or(to);
-            cluster.request(to, Service::TOPICS, body, FORWARD_TIMEOUT).await.map_err(|error| error.to_string())
+            cluster
+                .request_patiently(to, Service::TOPICS, body, FORWARD_TIMEOUT)
+                .await
+                .map_err(|error| error.to_string())
         }
         .boxed()
     };

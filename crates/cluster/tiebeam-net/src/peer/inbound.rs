@@ -137,18 +137,10 @@ impl InboundHandler {
             return send_too_large(&mut send, size).await;
         }
 
-        let kib = u32::try_from(size.div_ceil(1024)).unwrap_or(u32::MAX);
-        let Ok(memory) = self.memory.acquire_many(kib).await else { return };
-        // The request is incomplete, because the peer cancelled it or is gone.
-        let Ok(body) = read_body(&mut recv, size).await else { return };
-        drop(memory);
-
         if is_response {
-            if let Err(ProtocolViolation(detail)) = self.peer.short_requests.response_on_stream(body) {
-                self.close_for_violation(detail);
-            }
-            return send_response(&mut send, ResponseStatus::Ok, Bytes::new()).await;
+            return self.receive_response(send, recv, size).await;
         }
+        let Some(body) = self.read_within_memory(&mut recv, size).await else { return };
 
         let stopped = send.stopped();
         tokio::select! {
@@ -156,6 +148,27 @@ impl InboundHandler {
             // Nobody waits for the response, so the rest of the work isn't needed.
             _ = stopped => {}
         }
+    }
+
+    /// Reads the response to a short request, which has `size` bytes with its head, and passes it to its caller.
+    async fn receive_response(&self, mut send: SendStream, mut recv: RecvStream, size: usize) {
+        let short_requests = &self.peer.short_requests;
+        let Ok(head) = read_body(&mut recv, size.min(RESPONSE_HEAD_BYTES)).await else { return };
+        let head = match short_requests.begin_response(head) {
+            Ok(head) => head,
+            Err(ProtocolViolation(detail)) => return self.close_for_violation(detail),
+        };
+
+        let Some(body) = self.read_within_memory(&mut recv, size - RESPONSE_HEAD_BYTES).await else { return };
+        short_requests.handle_response(head, body);
+        send_response(&mut send, ResponseStatus::Ok, Bytes::new()).await;
+    }
+
+    /// Reads a body as soon as there is memory for it. Returns `None` if the peer has cancelled it or is gone.
+    async fn read_within_memory(&self, recv: &mut RecvStream, size: usize) -> Option<Bytes> {
+        let kib = u32::try_from(size.div_ceil(1024)).unwrap_or(u32::MAX);
+        let _memory = self.memory.acquire_many(kib).await.ok()?;
+        read_body(recv, size).await.ok()
     }
 
     /// Sends the handler's result, unless the peer leaves too many responses unread.

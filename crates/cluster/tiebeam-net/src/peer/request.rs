@@ -8,9 +8,9 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use bytes::{Bytes, BytesMut};
 use tiebeam_world::lock;
 
-use super::Inner;
 use super::response::{RequestError, ResponseStatus};
 use super::slow_transfers::SLOW;
+use super::{Inner, Patience};
 use crate::Service;
 use crate::frames::FRAME_BYTES_MAX;
 use crate::quic::{ReadError, ReadExactError, RecvStream, SendStream, WriteError};
@@ -18,13 +18,18 @@ use crate::quic::{ReadError, ReadExactError, RecvStream, SendStream, WriteError}
 /// The most memory that is allocated for a body, as a multiple of the bytes that have arrived.
 const GROWTH_FACTOR: usize = 16;
 
-pub(super) async fn request(peer: &Inner, service: Service, body: Bytes) -> Result<Bytes, RequestError> {
+pub(super) async fn request(
+    peer: &Inner,
+    service: Service,
+    body: Bytes,
+    patience: Option<Patience>,
+) -> Result<Bytes, RequestError> {
     if body.len() > FRAME_BYTES_MAX {
         return Err(RequestError::TooLarge { size: body.len() });
     }
     let _slot = RequestSlot::take(&peer.requests, peer.requests_max)?;
     let response = if peer.short_requests.accepts(&body) {
-        peer.short_requests.send(service, body).await
+        peer.short_requests.send(service, body, patience).await
     } else {
         on_stream(peer, service, &[body]).await
     };

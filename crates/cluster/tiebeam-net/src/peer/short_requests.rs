@@ -18,7 +18,7 @@ use self::message::{ResponseHead, SHORT_BYTES_MAX};
 use super::inbound::InboundHandler;
 use super::request;
 use super::response::{RequestError, ResponseStatus, truncated_text};
-use super::{Declined, LaneSender, Peer};
+use super::{Declined, LaneSender, Patience, Peer};
 use crate::Service;
 use crate::frames::FRAME_BYTES_MAX;
 use crate::lane::Lane;
@@ -40,7 +40,10 @@ pub(super) struct ShortRequests {
     serving: Mutex<HashMap<u64, AbortHandle>>,
 }
 
-type Waiter = oneshot::Sender<Result<Bytes, RequestError>>;
+struct Waiter {
+    response: oneshot::Sender<Result<Bytes, RequestError>>,
+    patience: Option<Patience>,
+}
 
 /// A request without a response. Dropping it cancels the request at the peer.
 struct PendingRequest<'a> {
@@ -88,13 +91,19 @@ impl ShortRequests {
     }
 
     /// Sends a request and waits for the response. Requires [`ShortRequests::accepts`].
-    pub(super) async fn send(&self, service: Service, body: Bytes) -> Result<Bytes, RequestError> {
+    pub(super) async fn send(
+        &self,
+        service: Service,
+        body: Bytes,
+        patience: Option<Patience>,
+    ) -> Result<Bytes, RequestError> {
         let permits = if service == Service::RAFT { &self.raft_permits } else { &self.permits };
         let _permit = permits.acquire().await.map_err(|_| RequestError::Lost)?;
         let lane = self.lane(service);
         lane.wait_until_below(WAITING_BYTES_MAX).await;
         let id = self.id.fetch_add(1, Ordering::Relaxed);
-        let (waiter, response) = oneshot::channel();
+        let (sender, response) = oneshot::channel();
+        let waiter = Waiter { response: sender, patience };
         lock(&self.waiting).as_mut().ok_or(RequestError::Lost)?.insert(id, waiter);
         let _request = PendingRequest { short_requests: self, lane, id };
         Message::Request { id, service, body }.queue(lane).map_err(|_| RequestError::Lost)?;
@@ -136,8 +145,8 @@ impl ShortRequests {
         let (abort_handle, registration) = AbortHandle::new_pair();
         {
             let mut serving = lock(&self.serving);
-            // The peer no longer counts requests that it has cancelled, and the cancellation may arrive after its next
-            // request.
+            // The peer no longer counts requests that it has cancelled or that were just answered, and this node may
+            // learn of that after its next request.
             if serving.len() >= 2 * REQUESTS_MAX || serving.insert(id, abort_handle).is_some() {
                 return Err(ProtocolViolation("too many short requests, or a duplicate id"));
             }
@@ -157,13 +166,11 @@ impl ShortRequests {
             let response = AssertUnwindSafe(response).catch_unwind().map(|response| {
                 response.unwrap_or_else(|_| Err(Some(Declined::Failed("handler panicked".to_owned()))))
             });
-            let response = Abortable::new(response, registration).await;
 
-            // The request is finished or cancelled. In both cases the peer may send another one.
+            // A cancellation also stops a large response that is under way, which would only delay later ones.
+            let served = async { short_requests.respond(&inbound, service, id, response.await).await };
+            let _ = Abortable::new(served, registration).await;
             lock(&short_requests.serving).remove(&id);
-            if let Ok(response) = response {
-                short_requests.respond(&inbound, service, id, response).await;
-            }
         }));
         Ok(())
     }
@@ -201,18 +208,22 @@ impl ShortRequests {
         }
     }
 
-    /// Handles a response that arrived on a stream of its own.
-    pub(super) fn response_on_stream(&self, mut body: Bytes) -> Result<(), ProtocolViolation> {
-        let head = ResponseHead::take(&mut body)?;
-        self.handle_response(head, body);
-        Ok(())
+    /// Tells the caller that its response has begun to arrive on a stream of its own. Returns the decoded `head`.
+    pub(super) fn begin_response(&self, mut head: Bytes) -> Result<ResponseHead, ProtocolViolation> {
+        let head = ResponseHead::take(&mut head)?;
+        if let Some(waiting) = &*lock(&self.waiting)
+            && let Some(Waiter { patience: Some(patience), .. }) = waiting.get(&head.id)
+        {
+            patience.note_response();
+        }
+        Ok(head)
     }
 
-    fn handle_response(&self, head: ResponseHead, body: Bytes) {
+    pub(super) fn handle_response(&self, head: ResponseHead, body: Bytes) {
         // The caller may have stopped waiting.
         let waiter = lock(&self.waiting).as_mut().and_then(|waiting| waiting.remove(&head.id));
         if let Some(waiter) = waiter {
-            let _ = waiter.send(head.status.read(body));
+            let _ = waiter.response.send(head.status.read(body));
         }
     }
 

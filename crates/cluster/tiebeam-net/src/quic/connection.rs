@@ -403,6 +403,10 @@ impl Connection {
         self.inner().with_state(|state| state.proto.stats().udp_rx.datagrams)
     }
 
+    pub(crate) fn congestion_window(&self) -> u64 {
+        self.inner().with_state(|state| state.proto.congestion_state().window())
+    }
+
     /// Returns the peer's certificates.
     pub(crate) fn peer_identity(&self) -> Option<Box<dyn Any>> {
         self.inner().with_state(|state| state.proto.crypto_session().peer_identity())

@@ -2,51 +2,26 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
-use tiebeam_net::{Endpoint, Service};
+use futures::future::BoxFuture;
+use tiebeam_net::testkit::slow_link;
+use tiebeam_net::{Declined, Endpoint, Handler, Lane, Patience, Peer, Service};
 use tiebeam_wire::Role;
-use tokio::net::UdpSocket;
 
 use crate::pair::{Echo, authority, endpoint};
 
-/// Forwards datagrams between a client and `to`, one each millisecond. Returns its address, and the number of bytes
-/// that the client has sent.
-async fn slow_link(to: SocketAddr) -> (SocketAddr, Arc<AtomicUsize>) {
-    let front = UdpSocket::bind("127.0.0.1:0").await.unwrap();
-    let back = UdpSocket::bind("127.0.0.1:0").await.unwrap();
-    let address = front.local_addr().unwrap();
-    let sent = Arc::<AtomicUsize>::default();
-    let counted = Arc::clone(&sent);
-    tiebeam_world::spawn("test.link", async move {
-        let mut client = None;
-        let mut outbound = vec![0; 65_536];
-        let mut inbound = vec![0; 65_536];
-        loop {
-            tokio::select! {
-                Ok((bytes, from)) = front.recv_from(&mut outbound) => {
-                    client = Some(from);
-                    counted.fetch_add(bytes, Ordering::Relaxed);
-                    let _ = back.send_to(&outbound[..bytes], to).await;
-                    tiebeam_world::sleep(Duration::from_millis(1)).await;
-                }
-                Ok((bytes, _)) = back.recv_from(&mut inbound) => {
-                    if let Some(client) = client {
-                        let _ = front.send_to(&inbound[..bytes], client).await;
-                    }
-                }
-            }
-        }
-    });
-    (address, sent)
-}
-
-async fn connect(dialler: &Endpoint, acceptor: &Endpoint, address: SocketAddr) -> tiebeam_net::Peer {
+/// Returns the dialler's end and the acceptor's.
+async fn connect_both(dialler: &Endpoint, acceptor: &Endpoint, address: SocketAddr) -> (Peer, Peer) {
     let dial = async { dialler.dial(address, None).await.unwrap().settle().await.unwrap() };
     let accept = async { acceptor.accept().await.unwrap().authenticate().await.unwrap().settle().await.unwrap() };
-    let (client, server) = tokio::join!(dial, accept);
+    tokio::join!(dial, accept)
+}
+
+async fn connect(dialler: &Endpoint, acceptor: &Endpoint, address: SocketAddr) -> Peer {
+    let (client, server) = connect_both(dialler, acceptor, address).await;
     server.serve(Arc::new(Echo::default()));
     client
 }
@@ -94,4 +69,50 @@ async fn link_is_too_slow_while_requests_keep_waiting_for_it() {
         _ = load => panic!("the load has passed unnoticed"),
         () = is_noticed => {}
     }
+}
+
+const RESPONSE_BYTES: usize = 12 * 1024 * 1024;
+
+/// Answers with a body that takes the link more than a second, and never answers an empty request.
+struct LargeResponses;
+
+impl Handler for LargeResponses {
+    fn request(&self, _: Service, body: Bytes) -> BoxFuture<'static, Result<Bytes, Declined>> {
+        Box::pin(async move {
+            if body.is_empty() { std::future::pending().await } else { Ok(vec![7; RESPONSE_BYTES].into()) }
+        })
+    }
+
+    fn frame(&self, _: Lane, _: Bytes) {}
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn response_that_has_begun_is_awaited_beyond_the_timeout_and_stops_when_it_is_cancelled() {
+    let authority = authority();
+    let ends = (endpoint(&authority, 2, Role::Core), endpoint(&authority, 1, Role::Core));
+    let (address, sent) = slow_link(ends.1.address()).await;
+    let (server, client) = connect_both(&ends.0, &ends.1, address).await;
+    server.serve(Arc::new(LargeResponses));
+    client.serve(Arc::new(Echo::default()));
+
+    let ask = async |body: &'static str| {
+        let patience = Patience::default();
+        let request = client.request_with(Service::RAFT, body.into(), Some(patience.clone()));
+        patience.wait(Duration::from_secs(1), request).await.map(|response| response.unwrap().len())
+    };
+    assert_eq!(ask("large").await, Some(RESPONSE_BYTES));
+    assert_eq!(ask("").await, None);
+
+    let begun = sent.load(Ordering::Relaxed) + 100_000;
+    tokio::select! {
+        _ = ask("large") => panic!("the link isn't slow"),
+        () = async { while sent.load(Ordering::Relaxed) < begun { tiebeam_world::sleep(Duration::from_millis(1)).await } } => {}
+    }
+    let mut before = 0;
+    while sent.load(Ordering::Relaxed) > before + 10_000 {
+        before = sent.load(Ordering::Relaxed);
+        tiebeam_world::sleep(Duration::from_millis(200)).await;
+    }
+    let wasted = sent.load(Ordering::Relaxed) - begun;
+    assert!(wasted < RESPONSE_BYTES / 4, "{wasted} bytes of a cancelled response were sent");
 }

@@ -10,13 +10,15 @@ use tiebeam_wire::NodeId;
 
 /// Sends a fetch to another node.
 pub trait FetchTransport: Send + Sync + 'static {
-    /// Asks `to` and waits for its answer, at most for `timeout`; an error is a human-readable message.
+    /// Asks `to` and waits for its answer; an error is a human-readable message. The answer must begin within
+    /// `timeout`, and may take longer on a slow link.
     fn fetch(&self, to: NodeId, body: Bytes, timeout: Duration) -> BoxFuture<'static, Result<Bytes, String>>;
 }
 
 impl FetchTransport for Cluster {
     fn fetch(&self, to: NodeId, body: Bytes, timeout: Duration) -> BoxFuture<'static, Result<Bytes, String>> {
         let cluster = self.clone();
-        async move { cluster.request(to, Service::TOPICS, body, timeout).await.map_err(|e| e.to_string()) }.boxed()
+        async move { cluster.request_patiently(to, Service::TOPICS, body, timeout).await.map_err(|e| e.to_string()) }
+            .boxed()
     }
 }
