@@ -31,6 +31,7 @@ mod source;
 mod status;
 mod take;
 mod take_state;
+mod take_window;
 mod typed;
 mod worker;
 

@@ -178,6 +178,9 @@ impl Queue {
         count: usize,
         lease_ms: Option<u64>,
     ) -> Result<Vec<Job>, QueueError> {
+        let waiting = self.topics.inner.queues.waiting(&self.topic, &self.name);
+        let _room = waiting.window.enter().await;
+
         let mut jobs = Vec::new();
         let mut first_leased = None;
         let mut failed = None;
@@ -202,6 +205,7 @@ impl Queue {
             }
         }
 
+        waiting.window.record(size_of_jobs(&jobs));
         match failed {
             Some(error) if jobs.is_empty() => Err(error),
             _ => Ok(jobs),

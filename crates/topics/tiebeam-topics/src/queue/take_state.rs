@@ -5,6 +5,7 @@ use tiebeam_world::lock;
 
 use super::backlog::Backlog;
 use super::search::{Leaders, Search};
+use super::take_window::TakeWindow;
 use crate::fetch::record_cache::RecordCache;
 
 /// The number of queues at which a client forgets those that no take uses.
@@ -24,6 +25,7 @@ pub(super) struct Waiting {
     pub(super) search: tokio::sync::Mutex<Option<Search>>,
     pub(super) leaders: Leaders,
     pub(super) backlog: Backlog,
+    pub(super) window: TakeWindow,
 }
 
 impl Shared {

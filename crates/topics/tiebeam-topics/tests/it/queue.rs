@@ -88,6 +88,23 @@ async fn records_that_do_not_fit_into_the_answer_are_fetched() {
     assert_eq!(link.answer_bytes.load(Relaxed) / 200_000, 2);
 }
 
+/// Fails if all workers lease a job whose record then waits for the link until the lease has expired.
+#[tokio::test]
+async fn workers_lease_only_as_many_large_jobs_as_may_be_in_flight() {
+    let cluster = start(1).await;
+    for _ in 0..12 {
+        publish(&cluster, 0, [Record::new(vec![1; 900_000])]).await;
+    }
+    let (queue, link) = worker(&cluster);
+    take_one(&queue, Duration::ZERO).await;
+    link.holds_fetches.store(true, Relaxed);
+    link.requests.store(0, Relaxed);
+
+    let takes = join_all((0..10).map(|_| take_one(&queue, Duration::from_secs(20))));
+    tiebeam_world::timeout(Duration::from_millis(500), takes).await.unwrap_err();
+    assert!(link.requests.load(Relaxed) <= 4, "{} jobs were leased", link.requests.load(Relaxed));
+}
+
 #[tokio::test]
 async fn workers_that_compete_for_the_last_job_add_one_entry_to_the_log() {
     let cluster = start(1).await;
