@@ -4,6 +4,7 @@
 //! receiver always reads. So tunnels take none of the connection's streams, and a stalled one holds nothing of its
 //! window.
 
+mod backlog;
 mod body;
 mod message;
 mod multiplexer;

@@ -37,6 +37,9 @@ pub(crate) enum Message {
     Credit(u32),
     /// Ends the tunnel in both directions. Earlier messages can still be read.
     Close,
+    /// Reports that so many more bytes of all tunnels have arrived. It belongs to no tunnel, and goes only to programs
+    /// that support cluster version 5.
+    Arrived(u32),
 }
 
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
@@ -69,7 +72,7 @@ impl Message {
     /// Returns how much of the tunnel's window the message takes.
     pub(super) fn window_bytes(&self) -> usize {
         match self {
-            Self::Open(_) | Self::Credit(_) | Self::Close => 0,
+            Self::Open(_) | Self::Credit(_) | Self::Close | Self::Arrived(_) => 0,
             Self::Continue | Self::End | Self::Failed(_) => OVERHEAD_BYTES,
             Self::Head { headers, .. } | Self::Trailers(headers) => OVERHEAD_BYTES + headers.0.len(),
             Self::Data(data) => OVERHEAD_BYTES + data.len(),
@@ -137,6 +140,7 @@ mod tests {
             (Message::Failed(Failure::Timeout), b"\x06\x03"),
             (Message::Credit(9), b"\x07\x09"),
             (Message::Close, b"\x08"),
+            (Message::Arrived(9), b"\x09\x09"),
         ] {
             let frame = [&[1, 7][..], bytes].concat();
             assert_eq!(codec::encode(VERSION, &(7_u64, &message)), frame);

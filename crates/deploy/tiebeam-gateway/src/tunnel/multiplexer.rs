@@ -12,11 +12,12 @@ use bytes::{BufMut as _, Bytes};
 use futures::StreamExt as _;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
-use tiebeam_net::{Lane, LaneSender, Peer, Reason, Service};
+use tiebeam_net::{Features, Lane, LaneSender, Peer, Reason, Service};
 use tiebeam_wire::codec;
 use tiebeam_world::lock;
 use tokio::sync::{Notify, Semaphore};
 
+use super::backlog::Backlog;
 use super::message::{DATA_BYTES_MAX, Message, Open, VERSION};
 use super::window::{GROWTH_BYTES_MAX, WINDOW_BYTES_MIN, Window};
 use crate::message::Failure;
@@ -64,6 +65,7 @@ struct Multiplexer {
     open: Mutex<Option<BTreeMap<u64, Arc<Shared>>>>,
     /// Orders the senders that wait for room in the lane.
     turn: tokio::sync::Mutex<()>,
+    backlog: Backlog,
     queued: Notify,
     growth_budget: Arc<Semaphore>,
 }
@@ -107,7 +109,13 @@ impl Tunnels {
             return None;
         };
         let multiplexer = self.multiplexer(peer);
+        if let Some(bytes) = multiplexer.backlog.on_arrived(message.window_bytes()) {
+            // If the connection is lost, nobody waits for the report.
+            let _ = multiplexer.queue(0, &Message::Arrived(bytes));
+        }
+
         match message {
+            Message::Arrived(bytes) => multiplexer.backlog.on_report(bytes),
             Message::Open(open) => return Some((multiplexer.add(number)?, *open)),
             Message::Close => multiplexer.remove(number)?.end(TunnelError::Closed),
             Message::Credit(bytes) => multiplexer.find(number)?.add_credit(bytes),
@@ -135,6 +143,7 @@ impl Tunnels {
             next_number: AtomicU64::new(u64::from(peer.dialled())),
             open: Mutex::new(Some(BTreeMap::new())),
             turn: tokio::sync::Mutex::default(),
+            backlog: Backlog::new(peer.agreed().features.contains(Features::CLUSTER_VERSION_5)),
             queued: Notify::new(),
             growth_budget: Arc::clone(&self.growth_budget),
         });
@@ -166,6 +175,7 @@ impl Multiplexer {
         let parts: [BoxFuture<'_, ()>; 2] = [Box::pin(flush), Box::pin(self.peer.drained())];
         FuturesUnordered::from_iter(parts).next().await;
 
+        self.backlog.end();
         let open = lock(&self.open).take().unwrap_or_default();
         tracing::debug!(tunnels = open.len(), "connection to a node has ended, and its tunnels with it");
         for shared in open.into_values() {
@@ -199,8 +209,25 @@ impl Multiplexer {
         lock(&self.open).as_mut()?.remove(&number)
     }
 
+    fn queue(&self, number: u64, message: &Message) -> Result<(), TunnelError> {
+        let frame = (number, message);
+        self.backlog.on_sent(message.window_bytes());
+        let queued = self.lane.queue(message.window_bytes(), |buffer| {
+            codec::encode_into(VERSION, &frame, &mut buffer.writer());
+        });
+
+        self.queued.notify_one();
+        queued.map(drop).map_err(|_| TunnelError::Lost)
+    }
+
+    /// Returns whether a sender needs no turn. It doesn't ask for the path's size, which takes the connection's lock.
+    fn surely_has_room(&self) -> bool {
+        !self.backlog.is_full(0) && self.lane.waiting_bytes() <= WAITING_BYTES_MAX
+    }
+
     async fn wait_for_room(&self) {
         let _turn = self.turn.lock().await;
+        self.backlog.wait_for_room(|| self.peer.congestion_window()).await;
         self.lane.wait_until_below(WAITING_BYTES_MAX).await;
     }
 }
@@ -271,7 +298,7 @@ impl Tunnel {
         let Handle { multiplexer, shared, .. } = &*self.0;
         let bytes = message.window_bytes();
         shared.wait_for(|state| state.take_credit(bytes)).await?;
-        if multiplexer.lane.waiting_bytes() > WAITING_BYTES_MAX {
+        if !multiplexer.surely_has_room() {
             Box::pin(multiplexer.wait_for_room()).await;
         }
         self.0.queue(&message)
@@ -338,12 +365,7 @@ impl Tunnel {
 
 impl Handle {
     fn queue(&self, message: &Message) -> Result<(), TunnelError> {
-        let frame = (self.number, message);
-        let queued = self.multiplexer.lane.queue(message.window_bytes(), |buffer| {
-            codec::encode_into(VERSION, &frame, &mut buffer.writer());
-        });
-        self.multiplexer.queued.notify_one();
-        queued.map(drop).map_err(|_| TunnelError::Lost)
+        self.multiplexer.queue(self.number, message)
     }
 
     fn close(&self) {

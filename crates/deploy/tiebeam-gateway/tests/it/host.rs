@@ -36,6 +36,12 @@ impl Host {
         Self::start(node, Role::Edge, Some(self.cluster.local_addr()), cookie())
     }
 
+    /// Starts an edge whose datagrams to this node pass a slow link.
+    pub(crate) async fn slow_edge(&self, node: u64) -> Self {
+        let (address, _) = tiebeam_net::testkit::slow_link(self.cluster.local_addr()).await;
+        Self::start(node, Role::Edge, Some(address), cookie()).await
+    }
+
     async fn start(node: u64, role: Role, seed: Option<SocketAddr>, cookie: Cookie) -> Self {
         let identity = Identity { node: NodeId(node), name: format!("node-{node}"), role, cluster: "skies".into() };
         let issued = AUTHORITY.issue(identity).unwrap();

@@ -338,6 +338,36 @@ async fn open_streams_and_a_stalled_reader_hold_up_no_other_call() {
     assert!(produced.load(Ordering::Relaxed) < 2 << 20, "{produced:?}");
 }
 
+/// Fails if the short answer waits behind all the credit of the downloads, which is 4 MiB.
+#[tokio::test(flavor = "multi_thread")]
+async fn short_answer_passes_downloads_on_a_slow_link() {
+    let core = Host::core().await;
+    let edge = core.slow_edge(2).await;
+    let router = Router::new().route("/endless", any(async || endless(Arc::default()))).fallback(async || "short");
+    let _instance = edge.serve("0", http_server(router).await);
+    let client = core.gateway.client(SERVICE);
+    client.wait_for_instance().await.unwrap();
+
+    let received = AtomicUsize::new(0);
+    let download = async |_| {
+        let mut body = client.proxy(request("GET", "/endless", ())).await.unwrap().into_body();
+        while let Some(frame) = body.frame().await {
+            received.fetch_add(frame.unwrap().into_data().unwrap().len(), Ordering::Relaxed);
+        }
+    };
+    let ask = async {
+        until_produced(&received, 2 << 20).await;
+        let before = received.load(Ordering::Relaxed);
+        assert_eq!(bytes(client.proxy(request("GET", "/", ())).await).await, "short");
+        received.load(Ordering::Relaxed) - before
+    };
+
+    tokio::select! {
+        _ = futures::future::join_all((0..4).map(download)) => panic!("the downloads have ended"),
+        ahead = ask => assert!(ahead < 2 << 20, "{ahead} bytes have come before the short answer"),
+    }
+}
+
 async fn until_produced(produced: &AtomicUsize, bytes: usize) {
     let reached = async {
         while produced.load(Ordering::Relaxed) < bytes {
