@@ -38,7 +38,8 @@ pub(super) fn keys(node: &Node) -> Result<Finding> {
         Finding::new(Severity::Problem, "a key was written, and read with another value", "report this as a bug")
     } else if took > KEYS_TIME_MAX {
         let what = format!("writing, reading and deleting a key took {} ms", took.as_millis());
-        Finding::new(Severity::Warning, what, "look at tiebeam_storage_sync_seconds: the disk is slow")
+        let hint = "the cores are far away, or their disks are slow; tiebeam_storage_sync_seconds tells which";
+        Finding::new(Severity::Warning, what, hint)
     } else {
         Finding::good(format!("a key was written, read and deleted in {} ms", took.as_millis()))
     })

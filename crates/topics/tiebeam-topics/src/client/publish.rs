@@ -74,7 +74,7 @@ pub enum PublishError {
     /// Not all records were acknowledged in time. Each may be kept, now or later.
     #[error(
         "topic {topic} didn't acknowledge all records within {} s; they may be kept; hint: see whether its \
-         partitions have a leader with tiebeam topic describe {topic}",
+         partitions have a leader with tiebeam topic describe {topic}, and whether tiebeam qa reports a slow link",
         waited.as_secs()
     )]
     Timeout {
