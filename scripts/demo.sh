@@ -41,6 +41,9 @@ if [ "${1:-}" != --install ]; then
 fi
 
 readonly directory=${2:?usage: scripts/demo.sh --install DIR}
+if [ -e "$directory/tiebeam" ] && ! cmp -s "$binary" "$directory/tiebeam"; then
+    say "replacing $directory/tiebeam by $binary; the tour says how to install the whole command"
+fi
 install -D "$binary" "$directory/tiebeam"
 say "installed $directory/tiebeam"
 [ "$(command -v tiebeam)" -ef "$directory/tiebeam" ] || say "your shell doesn't find it yet; hint: export PATH=\"$directory:\$PATH\""
