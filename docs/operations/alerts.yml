@@ -93,7 +93,7 @@ groups:
       - alert: TiebeamReplicaStopped
         expr: tiebeam_log_stopped == 1
         annotations:
-          summary: "Replica of {{ $labels.group }} on {{ $labels.instance }} has stopped for good"
+          summary: "Replica of {{ $labels.group }} on {{ $labels.instance }} has stopped permanently"
           todo: Its node says why in its log, and in /api/health; see docs/operations/disks.md.
       - alert: TiebeamChildKeepsFailing
         expr: tiebeam_node_failing_children > 0

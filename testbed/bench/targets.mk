@@ -111,7 +111,7 @@ service-scaling: ## let a deployment follow a rising and falling lag; table, and
 	cargo build --release --locked -p tiebeam-cli
 	testbed/suites/services/service-scaling.py --bin $(TARGET)/release/tiebeam --plot $(TARGET)/service-scaling.svg $(ARGS)
 
-service-proxy: ## pass 1 GB and 5,000 WebSockets through two nodes, and compare the listener for services with nginx; needs wrk and nginx
+service-proxy: ## pass 1 GB and 5,000 WebSockets through two nodes, and compare the ingress with nginx; needs wrk and nginx
 	cargo build --release --locked -p tiebeam-cli
 	testbed/suites/services/service-proxy.py --bin $(TARGET)/release/tiebeam $(ARGS)
 

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Measures the listener for services: its memory with large bodies and many WebSockets, and its rate beside nginx.
+"""Measures the ingress: its memory with large bodies and many WebSockets, and its rate beside nginx.
 
     testbed/suites/services/service-proxy.py [--bin target/release/tiebeam] [--parts bodies websockets stalled rate]
 

@@ -103,7 +103,7 @@ impl ServiceListener {
 
     /// Sends clients to other nodes, but still serves them: its health fails, and its addresses are withdrawn.
     pub fn begin_stop(&self) {
-        tracing::debug!("node is about to stop, so the listener for services sends its clients elsewhere");
+        tracing::debug!("node is about to stop, so the ingress sends its clients elsewhere");
         self.state.phase.send_replace(Phase::Leaving);
     }
 
@@ -145,7 +145,7 @@ impl ServiceListener {
     #[must_use]
     pub fn check(&self) -> Check {
         let state = Arc::clone(&self.state);
-        Check::of_node("listener for services", &[PORT_CLOSED, FULL], move || ready(Ok(problems(&state))))
+        Check::of_node("ingress", &[PORT_CLOSED, FULL], move || ready(Ok(problems(&state))))
     }
 
     /// Writes the listener's metrics.

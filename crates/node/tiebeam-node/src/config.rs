@@ -202,8 +202,8 @@ impl HttpsSection {
     }
 }
 
-/// The cluster to which the node belongs. These keys must be the same on every node. A node that joins by token
-/// receives the whole section.
+/// The cluster to which the node belongs. The name, the cookie and the revocations must be the same on every node. A
+/// node that joins by token receives the whole section.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ClusterSection {

@@ -87,7 +87,7 @@ async fn maintain_file(state: &State) {
     let mut saved = tiebeam_world::blocking_io(move || read(&dir)).await.inspect_err(warn_of_file).ok();
     wait_for_table(state, CORES_TIMEOUT).await;
     if let Some(claims) = saved.as_ref().filter(|claims| !claims.is_empty() && state.table().is_none()) {
-        tracing::warn!("no core answers; the listener for services uses the claims of its last run");
+        tracing::warn!("no core answers; the ingress uses the claims of its last run");
         state.is_restored.store(true, Ordering::Relaxed);
         state.set_claims(claims.clone());
     }

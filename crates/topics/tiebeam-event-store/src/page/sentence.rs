@@ -24,7 +24,7 @@ const TEMPLATES: &[(&str, &str)] = &[
     ("node.unreachable", "{node} lost its connection to {nodes}"),
     ("node.reachable", "{node} reached {nodes} again"),
     ("node.left", "{nodes} left in a clean stop"),
-    ("node.removed", "{nodes} left the cluster for good"),
+    ("node.removed", "{nodes} left the cluster permanently"),
     ("core.added", "{nodes} began to hold replicas"),
     ("core.foreign", "{node} found that {core} has the keys of another cluster"),
     ("voters.changed", "The voters changed to {nodes}"),

@@ -29,13 +29,13 @@ pub(super) enum Refusal {
     NoMeta,
     #[error("node {} is not a core of this cluster; hint: `tiebeam cluster members` lists them", .0.0)]
     Unknown(NodeId),
-    #[error("core {} is up and has data, so it isn't lost; hint: leave it out of --lost, or stop it for good", .0.0)]
+    #[error("core {} is up and has data, so it isn't lost; hint: leave it out of --lost, or stop it permanently", .0.0)]
     Up(NodeId),
-    #[error("core {} is down; hint: start it, or add it to --lost if it is gone for good", .0.0)]
+    #[error("core {} is down; hint: start it, or add it to --lost if it is gone permanently", .0.0)]
     Down(NodeId),
     #[error("core {} has lost its data; hint: add it to --lost, and give its machine a new id afterwards", .0.0)]
     Empty(NodeId),
-    #[error("the replica of {name} on core {} has stopped; hint: restart that core, or stop it for good", .core.0)]
+    #[error("the replica of {name} on core {} has stopped; hint: restart that core, or stop it permanently", .core.0)]
     Stopped { core: NodeId, name: String },
     #[error(
         "no recovery is needed, since every group has a majority; hint: `tiebeam cluster remove` removes a lost core"
