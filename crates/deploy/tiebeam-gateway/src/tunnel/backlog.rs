@@ -61,7 +61,7 @@ impl Backlog {
     /// Returns whether a sender must wait, on a path that carries `path_bytes` in a round trip.
     pub(super) fn is_full(&self, path_bytes: u64) -> bool {
         let excess = self.under_way.load(Ordering::Relaxed).saturating_sub(QUEUED_BYTES_MAX);
-        excess as u64 > 2 * path_bytes && self.has_reports.load(Ordering::Relaxed)
+        excess as u64 > path_bytes.saturating_mul(2) && self.has_reports.load(Ordering::Relaxed)
     }
 
     pub(super) async fn wait_for_room(&self, path_bytes: impl Fn() -> u64) {
@@ -94,6 +94,7 @@ mod tests {
         backlog.on_sent(100_000);
         backlog.end();
         assert!(has_room());
+        assert!(!backlog.is_full(u64::MAX), "a closing connection has no limit");
     }
 
     #[test]
