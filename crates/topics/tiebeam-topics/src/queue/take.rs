@@ -178,14 +178,11 @@ impl Queue {
         count: usize,
         lease_ms: Option<u64>,
     ) -> Result<Vec<Job>, QueueError> {
-        let waiting = self.topics.inner.queues.waiting(&self.topic, &self.name);
-        let _room = waiting.window.enter().await;
-
         let mut jobs = Vec::new();
         let mut first_leased = None;
         let mut failed = None;
         for source in sources {
-            match self.lease(&source, count - jobs.len(), lease_ms, &mut jobs).await {
+            match self.lease_in_window(&source, count - jobs.len(), lease_ms, &mut jobs).await {
                 Ok(()) => {}
                 Err(error) if jobs.is_empty() && !error.is_retryable() => return Err(error),
                 Err(error) => {
@@ -205,11 +202,32 @@ impl Queue {
             }
         }
 
-        waiting.window.record(size_of_jobs(&jobs));
         match failed {
             Some(error) if jobs.is_empty() => Err(error),
             _ => Ok(jobs),
         }
+    }
+
+    /// As [`Queue::lease`], as soon as the link to the partition's leader has room for the records.
+    async fn lease_in_window(
+        &self,
+        source: &Source,
+        count: usize,
+        lease_ms: Option<u64>,
+        jobs: &mut Vec<Job>,
+    ) -> Result<(), QueueError> {
+        let inner = &self.topics.inner;
+        let leader = inner.client.leader_hint(source.meta.group);
+        let window = inner.queues.waiting(&self.topic, &self.name).window_to(leader);
+
+        // A take that has jobs already doesn't wait for more, because their leases are running.
+        let room = if jobs.is_empty() { Some(window.enter().await) } else { window.try_enter() };
+        let Some(_room) = room else { return Ok(()) };
+
+        let before = jobs.len();
+        let outcome = self.lease(source, count, lease_ms, jobs).await;
+        window.record(size_of_jobs(&jobs[before..]));
+        outcome
     }
 
     /// Adds up to `count` jobs of one partition to `jobs`.

@@ -1,6 +1,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
+use tiebeam_wire::NodeId;
 use tiebeam_world::lock;
 
 use super::backlog::Backlog;
@@ -25,7 +26,15 @@ pub(super) struct Waiting {
     pub(super) search: tokio::sync::Mutex<Option<Search>>,
     pub(super) leaders: Leaders,
     pub(super) backlog: Backlog,
-    pub(super) window: TakeWindow,
+    /// By leader, so that one that is dead holds up no takes from the others.
+    windows: Mutex<BTreeMap<Option<NodeId>, Arc<TakeWindow>>>,
+}
+
+impl Waiting {
+    /// Returns the window for takes from `leader`. Partitions whose leader is unknown share one.
+    pub(super) fn window_to(&self, leader: Option<NodeId>) -> Arc<TakeWindow> {
+        Arc::clone(lock(&self.windows).entry(leader).or_default())
+    }
 }
 
 impl Shared {
@@ -36,5 +45,20 @@ impl Shared {
             queues.retain(|_, waiting| Arc::strong_count(waiting) > 1);
         }
         Arc::clone(queues.entry(key).or_default())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn takes_that_wait_for_one_leader_leave_room_for_those_from_another() {
+        let waiting = Waiting::default();
+        let dead = waiting.window_to(Some(NodeId(1)));
+        let _stuck: Vec<_> = std::iter::from_fn(|| dead.try_enter()).collect();
+
+        assert!(waiting.window_to(Some(NodeId(1))).try_enter().is_none());
+        assert!(waiting.window_to(Some(NodeId(2))).try_enter().is_some());
     }
 }

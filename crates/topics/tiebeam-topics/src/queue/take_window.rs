@@ -1,4 +1,4 @@
-//! Limits the bytes that the takes of one queue have in flight.
+//! Limits the bytes that the takes of one queue have in flight from one leader.
 //!
 //! A lease runs while its records travel. If many workers took large jobs at once over a slow link, all leases would
 //! expire on the way, and the jobs would use up their deliveries unseen. So takes wait here, before they lease.
@@ -37,6 +37,11 @@ impl TakeWindow {
         let _first = self.line.lock().await;
         let bytes = self.expected_bytes.load(Ordering::Relaxed);
         self.free_bytes.acquire_many(bytes).await.expect("the semaphore is never closed")
+    }
+
+    /// Returns room for one more take if there is some now.
+    pub(super) fn try_enter(&self) -> Option<SemaphorePermit<'_>> {
+        self.free_bytes.try_acquire_many(self.expected_bytes.load(Ordering::Relaxed)).ok()
     }
 
     /// Records that a take has brought records of so many bytes.
