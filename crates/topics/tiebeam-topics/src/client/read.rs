@@ -276,12 +276,12 @@ impl Topics {
         (bytes_max, records_max): (usize, usize),
         offline: Offline,
     ) -> Vec<Result<Fetched, ReadError>> {
-        let positions = || cursor.0.iter().map(|(&partition, &offset)| Position { partition, offset });
+        let positions = cursor.0.iter().map(|(&partition, &offset)| Position { partition, offset });
         let read = |position, records| self.read_partition(topic, position, (bytes_max, records), offline);
 
         // Only the partitions with records share the page. This is enough if at least half of them have some.
         let guess = records_max.div_ceil(cursor.0.len().div_ceil(2).max(1));
-        let results = join_all(positions().map(|position| read(position, guess))).await;
+        let results = join_all(positions.map(|position| read(position, guess))).await;
 
         let filled = results.iter().flatten().filter(|fetched| !fetched.records.is_empty()).count();
         let share = records_max / filled.max(1);
@@ -289,13 +289,23 @@ impl Topics {
             return results;
         }
 
-        let complete = |(position, result): (Position, Result<Fetched, ReadError>)| async move {
-            match result {
-                Ok(first) if first.records.len() == guess => Ok(read(position, share).await.unwrap_or(first)),
-                other => other,
+        let complete = |result: Result<Fetched, ReadError>| async move {
+            let mut fetched = result?;
+            if let Some(last) = fetched.records.last().filter(|_| fetched.records.len() == guess) {
+                let offset = last.offset.advance(1);
+                let more = read(Position { partition: fetched.partition, offset }, share - guess).await;
+
+                // Whatever has failed or was deleted meanwhile is for the next page to report.
+                if let Ok(more) = more
+                    && more.start <= offset
+                    && more.from >= offset
+                {
+                    fetched.records.extend(more.records);
+                }
             }
+            Ok(fetched)
         };
-        join_all(positions().zip(results).map(complete)).await
+        join_all(results.into_iter().map(complete)).await
     }
 
     fn page_reader(&self, partition: &PartitionMeta, (bytes_max, records_max): (usize, usize)) -> FetchClient {
