@@ -65,7 +65,7 @@ impl Cached {
 
 impl Cache {
     /// Returns the entry of `topic`, however old, unless the topic is deleted. `read_deleted` is called if that must be
-    /// checked.
+    /// checked. The caller must [renew](Cache::renew) an entry that isn't fresh.
     pub(super) async fn get<F>(&self, topic: &str, read_deleted: impl FnOnce() -> F) -> Option<Cached>
     where
         F: Future<Output = Option<DeletedGroups>>,
@@ -73,7 +73,10 @@ impl Cache {
         let asked = tiebeam_world::now();
         let is_checked = || asked < lock(&self.state).checked_until;
         let since = lock(&self.state).topics.get(topic)?.since;
-        if asked.since(since) >= DELETION_DELAY && !is_checked() {
+
+        // The renewal finds a deletion too, so a check before it would only cost a round trip.
+        let will_be_renewed = asked.since(since) >= CACHED_FOR && asked >= lock(&self.state).silent_until;
+        if asked.since(since) >= DELETION_DELAY && !will_be_renewed && !is_checked() {
             let _checking = self.checking.lock().await;
             if !is_checked() {
                 let start = tiebeam_world::now();
@@ -156,6 +159,19 @@ mod tests {
         assert!(cache.get("t", || ready(Some(deleted))).await.is_none());
         cache.insert(late);
         assert!(cache.get("t", not_read).await.is_none());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn old_entry_is_checked_for_its_deletion_only_if_it_is_not_renewed() {
+        let cache = Cache::default();
+        cache.insert(cached(7));
+        tiebeam_world::sleep(CACHED_FOR).await;
+        assert!(!cache.get("t", not_read).await.unwrap().is_fresh());
+
+        assert_eq!(cache.renew(pending::<()>()).await, None);
+        let mut deleted = DeletedGroups::default();
+        deleted.insert(GroupId(7));
+        assert!(cache.get("t", || ready(Some(deleted))).await.is_none());
     }
 
     #[tokio::test(start_paused = true)]
