@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Measures the command `tiebeam` over HTTP, over Kafka's protocol and at rest, in turns with its peers.
 
-docs/benchmarks.md describes the rows. All servers keep their data in TMPDIR, by default /var/tmp.
+testbed/bench/rows.md describes the rows. All servers keep their data in TMPDIR, by default /var/tmp.
 """
 
 import argparse

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Measures three cores and an edge with delayed links and slow syncs, beside the bounds that the delays set, and beside peers.
 
-It needs root for its network namespaces, and Linux 6.2. docs/benchmarks.md describes the rows.
+It needs root for its network namespaces, and Linux 6.2. testbed/bench/rows.md describes the rows.
 """
 
 import argparse
