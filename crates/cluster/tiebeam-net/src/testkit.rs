@@ -127,6 +127,7 @@ pub async fn slow_link(to: SocketAddr) -> (SocketAddr, Arc<AtomicUsize>) {
     let address = front.local_addr().expect("loopback has a free port");
     let sent = Arc::<AtomicUsize>::default();
     let counted = Arc::clone(&sent);
+
     tiebeam_world::spawn("test.link", async move {
         let mut client = None;
         let mut outbound = vec![0; 65_536];
@@ -147,5 +148,6 @@ pub async fn slow_link(to: SocketAddr) -> (SocketAddr, Arc<AtomicUsize>) {
             }
         }
     });
+
     (address, sent)
 }
