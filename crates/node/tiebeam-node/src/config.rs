@@ -231,8 +231,8 @@ pub struct ClusterSection {
     /// Which side of a network split continues. With `majority`, it is the side that reaches a majority of the cores.
     /// With `none`, no side stops.
     pub split: String,
-    /// What services do by default while their node is cut off. With `serve`, they continue with the data that they
-    /// have. With `stop`, services that a supervisor can restart are stopped until the node is back.
+    /// The default behaviour of services while their node is cut off. With `serve`, they continue with the data that
+    /// they have. With `stop`, services that a supervisor can restart are stopped until the node is back.
     pub cut_off: String,
     /// The nodes to which an edge connects. With `cores`, it connects to other edges only on demand. `all` suits small
     /// clusters whose edges all communicate.

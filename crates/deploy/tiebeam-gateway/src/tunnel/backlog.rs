@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use tokio::sync::Notify;
 
-/// How much may be under way beside the bytes of two round trips.
+/// The bytes that may be in flight beyond twice the congestion window.
 const QUEUED_BYTES_MAX: usize = 128 * 1024;
 
 /// How many bytes arrive between two reports. It must be less than a sender may have under way.
@@ -18,9 +18,9 @@ const REPORT_BYTES: usize = 64 * 1024;
 pub(super) struct Backlog {
     /// False if the peer is of an earlier release, which knows no reports, and after the connection has ended.
     has_reports: AtomicBool,
-    /// What this node has sent, and the peer hasn't reported yet.
+    /// The bytes that this node has sent, and the peer hasn't reported yet.
     under_way: AtomicUsize,
-    /// What has arrived here since the last report.
+    /// The bytes that have arrived here since the last report.
     unreported: AtomicUsize,
     changed: Notify,
 }

@@ -10,7 +10,7 @@ use tokio::sync::{Mutex, Semaphore, SemaphorePermit};
 /// Enough for 70 MB/s at a round trip of 60 ms. At 250 kB/s it arrives within half of the default lease.
 const WINDOW_BYTES: u32 = 4 * 1024 * 1024;
 
-/// What a take is expected to bring before any has returned.
+/// The expected size of a take's records, until the first take has returned.
 const FIRST_TAKE_BYTES: u32 = WINDOW_BYTES / 4;
 
 pub(super) struct TakeWindow {
