@@ -38,3 +38,5 @@ pub use tiebeam_node::wire::{ClusterVersion, GroupId, Role, UpgradeNeeded};
 // Causes of errors of keys, topics and workflows.
 #[doc(inline)]
 pub use tiebeam_node::{log::ClientError, wire::codec::DecodeError};
+
+pub use crate::error::cluster::Error;

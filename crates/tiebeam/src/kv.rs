@@ -24,3 +24,5 @@ pub use tiebeam_node::kv::{
     LEASE_MIN, Lease, LeaseId, OPS_MAX, Op, Page, Pair, Put, PutValue, Revision, Test, Txn, TxnReply, VALUE_BYTES_MAX,
     Watch, settings, table,
 };
+
+pub use crate::error::kv::Error;

@@ -104,6 +104,7 @@ pub mod config;
 pub mod deployments;
 #[cfg(feature = "durable")]
 pub mod durable;
+mod error;
 #[cfg(feature = "durable")]
 pub mod events;
 #[cfg(feature = "graph")]
@@ -124,6 +125,10 @@ pub mod topics;
 pub mod workflow;
 
 // `public-items.txt` lists the documented items, and `cargo xtask surface` checks it.
+pub use error::actors::ActorError;
+#[cfg(feature = "cluster")]
+pub use error::node::NodeError;
+pub use error::{Error, Result};
 pub use metrics;
 pub use protocol::{AddrOf, BoxCall, BoxCast};
 // Former names, and what connects actors to the network.

@@ -70,3 +70,5 @@ pub use tiebeam_node::topics::{
 pub use tiebeam_topics::ProtobufFormat;
 #[doc(inline)]
 pub use tiebeam_topics::{JsonFormat, ValueDecoder, ValueEncoder};
+
+pub use crate::error::topics::Error;

@@ -56,6 +56,8 @@ pub use tiebeam_node::workflow::{
     Status, TakenTask, TaskOutcome, TaskReport, UnreadSignal, Workflows, WorkflowsError,
 };
 
+pub use crate::error::workflow::Error;
+
 /// The JSON values in histories, and the places in a definition that a [`DefinitionProblem`] names.
 ///
 /// ```

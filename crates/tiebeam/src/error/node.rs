@@ -1,0 +1,44 @@
+//! The error of a node's configuration and start.
+
+use tiebeam_net::{CookieTooShort, CredentialsError, IdentityError, PemError};
+use tiebeam_node::local::LocalError;
+use tiebeam_node::tasks::{CancelTaskError, SpawnTaskError};
+use tiebeam_node::{AdminConnectorError, ConfigError, EmbeddedError, ProgramError, ReloadError, StartError};
+
+use super::advice::{Advice, without_effect};
+use super::area::area_error;
+
+area_error! {
+    /// Any error of configuring, starting and running a node. `?` converts each of them into it.
+    pub enum NodeError {
+        /// The configuration can't be read, or has a mistake.
+        Config(_: ConfigError) => Advice::REFUSED,
+        /// The node didn't start.
+        Start(_: StartError) => Advice::REFUSED,
+        /// A node without a configuration file didn't start.
+        Embedded(_: EmbeddedError) => Advice::REFUSED,
+        /// The directory of a cluster on this machine can't be used.
+        Local(_: LocalError) => Advice::REFUSED,
+        /// A program has ended with an error.
+        Program(_: ProgramError) => Advice::UNKNOWN,
+        /// The node didn't take its new credentials.
+        Reload(_: ReloadError) => Advice::UNKNOWN,
+        /// A certificate or its key can't be used.
+        Credentials(_: CredentialsError) => Advice::REFUSED,
+        /// A certificate names no node or user.
+        Identity(_: IdentityError) => Advice::REFUSED,
+        /// A PEM file can't be read.
+        Pem(_: PemError) => Advice::REFUSED,
+        /// The cluster's cookie is too short.
+        Cookie(_: CookieTooShort) => Advice::REFUSED,
+        /// An external client can't connect with these credentials, or from this address.
+        Connector(_: AdminConnectorError) => Advice::REFUSED,
+        /// A background task didn't start.
+        SpawnTask(error: SpawnTaskError) => without_effect!(error),
+        /// A background task doesn't exist, or hasn't stopped yet.
+        CancelTask(error: CancelTaskError) => match error {
+            CancelTaskError::StillRunning(_) => Advice { is_retryable: true, may_have_been_done: true },
+            _ => Advice::REFUSED,
+        },
+    }
+}
