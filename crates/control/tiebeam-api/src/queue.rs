@@ -89,6 +89,9 @@ pub struct JobView {
     pub deliveries: u32,
     /// The length of the lease in milliseconds.
     pub lease_ms: u64,
+    /// Identifies the job in every delivery, also after a redrive and a restore.
+    #[serde(default)]
+    pub idempotency_key: String,
     /// The record. Its partition and offset are the same in every delivery.
     #[serde(flatten)]
     pub record: RecordView,
@@ -107,6 +110,6 @@ impl JobView {
     #[must_use]
     #[doc(hidden)]
     pub const fn new(receipt: String, deliveries: u32, lease_ms: u64, record: RecordView) -> Self {
-        Self { receipt, deliveries, lease_ms, record }
+        Self { receipt, deliveries, lease_ms, idempotency_key: String::new(), record }
     }
 }

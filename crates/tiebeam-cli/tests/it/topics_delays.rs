@@ -39,7 +39,8 @@ async fn delayed_records_enter_their_topic_when_they_are_due_also_after_a_crash(
     let topics = topics_client(&site, "shop", &file);
     let found = records(&topics, "orders", 1).await;
     assert!(found.iter().all(|(partition, record)| (*partition, text(record)) == (1, "soon")), "{found:?}");
-    assert!(found[0].1.timestamp_ms >= published_ms + 6_000 && found[0].1.headers.is_empty(), "{found:?}");
+    assert!(found[0].1.timestamp_ms >= published_ms + 6_000, "{found:?}");
+    assert!(matches!(&found[0].1.headers[..], [only] if only.key == "tiebeam-item"), "{found:?}");
 
     topics.delete("orders").await.unwrap();
     assert!(matches!(topics.find_latest(&delay_topic("orders")).await, Err(TopicError::NotFound(_))));

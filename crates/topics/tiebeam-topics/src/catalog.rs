@@ -11,6 +11,7 @@ use tiebeam_log::Route;
 use tiebeam_wire::codec::{self, DecodeError};
 use tiebeam_wire::{GroupId, NodeId};
 
+use crate::Offset;
 use crate::internal::InternalTopic;
 pub use crate::partition::Retention;
 use crate::schema::Schemas;
@@ -126,6 +127,15 @@ impl TopicEntry {
     pub fn new(name: String, partitions: Vec<PartitionMeta>, config: TopicConfig) -> Self {
         let settings = Arc::new(config.settings());
         Self { meta: TopicMeta { name, partitions, retention: settings.retention }, config, settings }
+    }
+
+    /// Returns a number for the incarnation of the topic that first stored the record at `offset`. A restore keeps it,
+    /// and a topic that is created again has another one.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn incarnation_at(&self, partition: u32, offset: Offset) -> u64 {
+        let present = self.meta.partitions.first().map_or(0, |first| first.group.0);
+        self.settings.lineage.incarnation_at(partition, offset).unwrap_or(present)
     }
 
     /// Returns whether a [`Retention`] of cluster version 2 says all about its settings.

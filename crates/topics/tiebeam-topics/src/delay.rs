@@ -26,6 +26,7 @@ use crate::batch::Record;
 use crate::catalog::{NewTopic, Retention, TOPIC_NAME_BYTES_MAX, TopicError};
 use crate::client::check_publishable;
 use crate::internal::{InternalTopic, Owner};
+use crate::item::ItemId;
 use crate::{PublishError, TimestampLimits, Topics};
 
 /// The longest delay of a record; a longer one is refused.
@@ -56,7 +57,7 @@ impl Topics {
     /// No reader sees the record earlier, and it holds up no other record. It gets its offset when it is due, and its
     /// timestamp too unless it has one, which must be within the topic's limits at that time. Records that are due
     /// within a second of each other may change their order. A record may enter the topic twice if a node fails while
-    /// it moves the record.
+    /// it moves the record. Both copies then have the same [idempotency key](Topics::idempotency_key).
     ///
     /// # Errors
     /// [`PublishError`] says whether the record may be kept nevertheless.
@@ -77,13 +78,20 @@ impl Topics {
     pub fn publish_all_delayed<'a>(
         &'a self,
         topic: &'a str,
-        records: Vec<(Option<u32>, Record)>,
+        mut records: Vec<(Option<u32>, Record)>,
         delay: Duration,
     ) -> BoxFuture<'a, Result<(), PublishError>> {
         Box::pin(async move {
             tiebeam_world::consume_budget().await;
             if delay > DELAY_MAX {
                 return Err(PublishError::Delay(delay));
+            }
+
+            // A record may enter its topic twice, so its place there can't identify it.
+            if self.has_item_ids().await? {
+                for (_, record) in &mut records {
+                    ItemId::carried_by(record).unwrap_or_else(ItemId::random).attach(record);
+                }
             }
 
             // The topic would refuse such records when they are due, and nobody could be told then.

@@ -16,6 +16,7 @@
 //! - [`queue`] leases single records to competing workers.
 //! - [`transaction`] publishes to several partitions and commits offsets, all or nothing.
 //! - [`delay`] keeps delayed records until they are due.
+//! - [`item`] identifies the items that records stand for, through copies and restores.
 //! - [`loss`] describes the records that were deleted before a reader had finished them.
 //! - [`TypedTopic`] publishes and consumes values of one type.
 //! - [`compaction`] deletes records that a later one with the same key replaces.
@@ -45,6 +46,8 @@ pub mod fetch;
 pub mod group;
 pub mod hosting;
 pub mod internal;
+#[doc(hidden)]
+pub mod item;
 #[doc(hidden)]
 pub mod kafka;
 pub mod loss;

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 
 use crate::batch::Record;
+use crate::item::ItemId;
 use crate::settings::TopicSettings;
 
 /// Why a topic that validates its records doesn't take one.
@@ -90,6 +91,7 @@ impl Schemas {
     ) -> Result<(), SchemaError> {
         // Without a source, the check refuses the record.
         let Some(source) = self.0.get() else { return Ok(()) };
+        let item = ItemId::carried_by(record);
         let parts = [
             ("key", settings.validates_keys, &mut record.key),
             ("value", settings.validates_values, &mut record.value),
@@ -101,6 +103,11 @@ impl Schemas {
             {
                 *data = source.encode(&format!("{topic}-{part}"), data.clone()).await?;
             }
+        }
+
+        // The header is bound to the bytes of the key and the value.
+        if let Some(item) = item {
+            item.attach(record);
         }
         Ok(())
     }

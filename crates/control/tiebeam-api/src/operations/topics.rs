@@ -125,6 +125,9 @@ crate::operations! {
             /// A JSONata expression. Of the `limit` records that are read, only those are returned for whose value it is
             /// true, so a page may be empty before the end.
             filter: String,
+            /// Whether each record gets the header `tiebeam-idempotency-key`, which is the same for all copies of an
+            /// item, also after a restore.
+            idempotency_keys: bool,
         }
     }
 

@@ -12,10 +12,11 @@ use tiebeam_topics::batch::EncodedBatch;
 use tiebeam_topics::catalog::{Mode, PartitionMeta, TopicEntry, TopicError};
 use tiebeam_topics::delay::{delay_topic, target_of};
 use tiebeam_topics::internal::InternalTopic;
+use tiebeam_topics::item::Lineage;
 use tiebeam_topics::kafka::rename_in_offset_metadata;
 use tiebeam_topics::partition::ConsumerState;
 use tiebeam_topics::settings::{SettingChanges, Storage};
-use tiebeam_wire::GroupId;
+use tiebeam_wire::{ClusterVersion, GroupId};
 
 use super::export::run_all;
 use super::format::{
@@ -161,6 +162,13 @@ impl<'a> Import<'a> {
             config =
                 unlimited.map_err(|error| BackupError::failed(format!("topic {name} can't be created"), &error))?;
         }
+        // Cores of earlier versions would ignore the lineage, and send other idempotency keys than the newer ones.
+        if self.node.cluster.version() >= ClusterVersion::V5
+            && let Some(lineage) = lineage_after_restore(saved)
+        {
+            config = config.with_lineage(&lineage);
+        }
+
         let config = config.with_restore(Some(self.restore.id));
         let partitions = saved.partitions.len();
         match self.node.catalog().create_for_restore(name, partitions as u32, saved.replicas, config, mode).await {
@@ -255,6 +263,17 @@ impl<'a> Import<'a> {
         }
         Ok(())
     }
+}
+
+/// Returns `None` for a topic that needs no lineage: one in memory gets no records, and delayed records carry their ids.
+fn lineage_after_restore(saved: &SavedTopic) -> Option<Lineage> {
+    let settings = saved.config.settings();
+    if settings.storage == Storage::Memory || target_of(&saved.name).is_some() {
+        return None;
+    }
+    let incarnation = saved.partitions.first()?.group.0;
+    let ends = saved.partitions.iter().map(|partition| partition.end).collect();
+    Some(settings.lineage.followed_by(incarnation, ends))
 }
 
 /// Returns the names in the backup and the new ones, for one topic and its delayed records.

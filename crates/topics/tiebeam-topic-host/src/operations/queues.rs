@@ -137,8 +137,11 @@ async fn take(topics: Topics, _: Call, request: TakeJobs) -> Result<Vec<JobView>
     let mut options = TakeOptions::default().jobs_max(limit.unwrap_or(1));
     options.wait = Duration::from_millis(wait_ms.unwrap_or(0));
     options.lease = lease_ms.map(Duration::from_millis);
-    let view = |Job { record, partition, deliveries, receipt, lease, .. }| {
-        JobView::new(receipt.to_string(), deliveries, milliseconds(lease), records::view(partition, record))
+    let view = |Job { record, partition, idempotency_key, deliveries, receipt, lease, .. }| {
+        let record = records::view(partition, record);
+        let mut view = JobView::new(receipt.to_string(), deliveries, milliseconds(lease), record);
+        view.idempotency_key = idempotency_key;
+        view
     };
     let jobs = topics.queue(&topic, &queue).take(options).await.map_err(queue_problem)?;
     Ok(jobs.into_iter().map(view).collect())

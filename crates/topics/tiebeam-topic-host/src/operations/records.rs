@@ -17,7 +17,7 @@ use tiebeam_topics::batch::{Header, Record};
 use tiebeam_topics::{Offset, Page, ReadOptions, Start, Topics};
 
 use super::access::on_topic;
-use super::problems::{publish_problem, read_problem};
+use super::problems::{publish_problem, read_problem, topic_problem};
 use super::selection::{RecordFilter, decode_records};
 
 /// The maximum number of records of a page. A larger limit is lowered to this.
@@ -28,6 +28,9 @@ const RECORDS_MAX: usize = 10_000;
 
 /// The most partitions that a warning names, since clients limit the size of headers.
 const WARNED_PARTITIONS_MAX: usize = 32;
+
+/// The header in which a reader gets the idempotency key of a record, if it asks for that.
+const KEY_HEADER: &str = "tiebeam-idempotency-key";
 
 /// A key, a value or a header that can't be decoded.
 #[derive(Debug, thiserror::Error)]
@@ -47,7 +50,7 @@ pub(super) fn operations(topics: &Topics) -> Operations {
 }
 
 async fn read(topics: Topics, call: Call, request: ReadRecords) -> Result<RecordsPage, Problem> {
-    let ReadRecords { topic, from, partition, limit, wait_ms, decode, filter, .. } = request;
+    let ReadRecords { topic, from, partition, limit, wait_ms, decode, filter, idempotency_keys, .. } = request;
     let filter = filter.as_deref().map(RecordFilter::parse).transpose()?;
     let start = from.as_deref().unwrap_or("beginning").parse::<Start>();
     let start = start.map_err(|error| Problem::invalid(format!("from is not valid: {error}")))?;
@@ -65,6 +68,15 @@ async fn read(topics: Topics, call: Call, request: ReadRecords) -> Result<Record
     };
     if has_position && !lost.is_empty() {
         call.warn(&describe_losses(&lost));
+    }
+
+    // The key covers the stored bytes, so it is computed before they are decoded.
+    if idempotency_keys == Some(true) {
+        for (partition, record) in &mut page.records {
+            let key = topics.idempotency_key(&topic, *partition, record).await.map_err(topic_problem)?;
+            record.headers.retain(|header| header.key != KEY_HEADER);
+            record.headers.push(Header { key: KEY_HEADER.to_owned(), value: Some(key.into()) });
+        }
     }
 
     if decode == Some(false) && filter.is_some() {

@@ -3,6 +3,9 @@ use std::ops::Deref;
 use crate::batch::Record;
 
 /// A record that a group handles. Its key, value, headers and offset are those of [`Record`].
+///
+/// [`Topics::idempotency_key`](crate::Topics::idempotency_key) returns the key by which a service recognises a
+/// repetition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Delivery {
     /// The record to handle. A delivery dereferences to it, so `delivery.value` works too.

@@ -17,6 +17,9 @@ pub struct Job {
     pub record: Record,
     /// The partition that holds the record. Partition and offset are the same in every delivery of a job.
     pub partition: u32,
+    /// Identifies the job in every delivery, also after a restore; see
+    /// [`Topics::idempotency_key`](crate::Topics::idempotency_key).
+    pub idempotency_key: String,
     /// How often the job was taken, including this time.
     pub deliveries: u32,
     /// The proof of this delivery, with which the lease is extended or ended.

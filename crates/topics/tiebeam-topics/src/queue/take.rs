@@ -23,6 +23,7 @@ use crate::Offset;
 use crate::catalog::TopicError;
 use crate::fetch::leader_request::{self, LeaderRequest, Leased, TakeAnswer, TakeRequest};
 use crate::fetch::record_cache::bytes_of;
+use crate::item::ItemId;
 use crate::partition::{Change, JOBS_MAX, Lease, QueueReply, Settlement, Taken};
 
 /// The size of records at which a take is complete. Further jobs stay in the queue.
@@ -238,6 +239,7 @@ impl Queue {
         lease_ms: Option<u64>,
         jobs: &mut Vec<Job>,
     ) -> Result<(), QueueError> {
+        let topic = self.topics.entry(&self.topic).await?;
         let id = tiebeam_world::random();
         let request = TakeRequest { queue: source.state_name.to_string(), lease: id, jobs_max: count as u32, lease_ms };
         let leased = self.request_lease(source, request).await;
@@ -274,7 +276,9 @@ impl Queue {
                     if deliveries == 1 && !source.has_letters() {
                         counters.latency.record(record.timestamp_ms, now_ms);
                     }
-                    jobs.push(Job { record, partition, deliveries, receipt, lease: Duration::from_millis(lease_ms) });
+                    let idempotency_key = ItemId::of(&topic, partition, &record).to_string();
+                    let lease = Duration::from_millis(lease_ms);
+                    jobs.push(Job { record, partition, idempotency_key, deliveries, receipt, lease });
                 }
                 Ok(Found::Gap(to)) => skipped_to = to,
                 Err(error) => {

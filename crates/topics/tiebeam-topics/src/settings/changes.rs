@@ -121,7 +121,7 @@ impl SettingChanges {
         for step in &self.0 {
             match step {
                 Step::Setting(name, change) => change.apply(name, &mut config)?,
-                Step::ReplaceAll(new) => config.clone_from(new),
+                Step::ReplaceAll(new) => config.replace(new),
                 Step::ReplaceRetention(new) => {
                     let max_bytes = new.max_bytes.or_else(|| self.needed_size_limit(&config));
                     set_retention(Retention { max_bytes, ..*new }, &mut config)?;

@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 use super::effective::{Storage, TopicSettings, WhenFull};
 use super::error::SettingError;
 use super::table::{CLEANUP_POLICY, LONG_MAX, RETENTION_BYTES, RETENTION_MS, SETTINGS, STORAGE, Setting};
+use crate::item::Lineage;
 use crate::partition::Retention;
 
 /// The size limit of a partition in memory unless one is set: 64 MiB.
@@ -12,6 +13,9 @@ const MEMORY_BYTES_DEFAULT: &str = "67108864";
 
 /// The name under which a topic stores [`TopicSettings::restore`]. It is no setting, so users can't set it.
 const RESTORE: &str = "restore";
+
+/// The same for [`TopicSettings::lineage`], from cluster version 5 on.
+const LINEAGE: &str = "lineage";
 
 /// The settings of a topic as they were set, by their names.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -35,7 +39,8 @@ impl TopicConfig {
     #[must_use]
     pub fn settings(&self) -> TopicSettings {
         let restore = self.get(RESTORE).and_then(|id| id.parse().ok());
-        let mut settings = TopicSettings { restore, ..TopicSettings::default() };
+        let lineage = self.get(LINEAGE).and_then(Lineage::parse).unwrap_or_default();
+        let mut settings = TopicSettings { restore, lineage, ..TopicSettings::default() };
         SETTINGS.iter().for_each(|setting| (setting.apply)(&mut settings, self.value(setting)));
         if self.get(CLEANUP_POLICY).is_some_and(|policy| !policy.contains("delete")) {
             settings.retention = Retention { max_bytes: None, max_age_ms: None, ..settings.retention };
@@ -50,6 +55,20 @@ impl TopicConfig {
         self.0.remove(RESTORE);
         self.0.extend(id.map(|id| (RESTORE.to_owned(), id.to_string())));
         self
+    }
+
+    /// Sets [`TopicSettings::lineage`].
+    #[must_use]
+    #[doc(hidden)]
+    pub fn with_lineage(mut self, lineage: &Lineage) -> Self {
+        self.0.insert(LINEAGE.to_owned(), lineage.to_string());
+        self
+    }
+
+    /// Replaces all settings by those of `new`. The lineage stays, since it describes the records.
+    pub(super) fn replace(&mut self, new: &Self) {
+        self.0.retain(|name, _| name == LINEAGE);
+        self.0.extend(new.0.clone());
     }
 
     /// Returns the settings that have another value in `other`. It doesn't matter whether a default was set.

@@ -6,6 +6,7 @@ use std::time::Duration;
 use tiebeam_world::{read_lock, write_lock};
 
 pub use crate::batch::Compression;
+use crate::item::Lineage;
 use crate::partition::Retention;
 
 /// The values that are in force for a topic: those that were set, and the defaults of the others.
@@ -62,6 +63,9 @@ pub struct TopicSettings {
     /// The id of the restore that is filling the topic. Nothing reads, writes or deletes its records meanwhile.
     #[doc(hidden)]
     pub restore: Option<u64>,
+    /// The earlier incarnations from which restores have copied its records.
+    #[doc(hidden)]
+    pub lineage: Lineage,
 }
 
 /// The behaviour of a partition that has reached its size limit.
@@ -134,6 +138,7 @@ impl Default for TopicSettings {
             compaction_lag_max: None,
             dirty_ratio_min: 0.5,
             restore: None,
+            lineage: Lineage::default(),
         }
     }
 }
