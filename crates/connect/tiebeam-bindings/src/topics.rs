@@ -5,6 +5,7 @@ use std::time::Duration;
 use tiebeam_states::value::Value;
 use tiebeam_topics::Topics;
 use tiebeam_topics::batch::Record;
+use tiebeam_topics::item::ItemId;
 use tiebeam_workflow::TaskError;
 use tiebeam_workflow::binding::payload;
 
@@ -47,7 +48,7 @@ pub(crate) async fn publish(task: &BoundTask, topics: &Topics, topic: &str) -> R
     };
     let with_id = |field: &str, id: &str| Value::object([(field, Value::from(id))]);
 
-    let (records, result): (Vec<_>, _) = match (&*task.name.service, &*task.name.action) {
+    let (mut records, result): (Vec<_>, _) = match (&*task.name.service, &*task.name.action) {
         ("sqs", "sendMessage") | ("sns", "publish") => (vec![message(input, id)?], with_id("MessageId", id)),
         ("kinesis", "putRecord") => (vec![message(input, id)?], with_id("SequenceNumber", id)),
         ("sqs", "sendMessageBatch") | ("sns", "publishBatch") => {
@@ -66,6 +67,14 @@ pub(crate) async fn publish(task: &BoundTask, topics: &Topics, topic: &str) -> R
         }
         _ => (vec![(Duration::ZERO, json(&payload(&task.call.resource, input), id))], Value::empty_object()),
     };
+
+    // Each attempt publishes the same items. `MessageDeduplicationId` can't identify them, since SQS forgets it after
+    // five minutes, and so programs use it again.
+    if topics.has_item_ids().await.map_err(|error| failed(&error))? {
+        for (index, (_, record)) in (0_u64..).zip(&mut records) {
+            ItemId::derive("task", &[id.as_bytes(), &index.to_be_bytes()]).attach(record);
+        }
+    }
 
     for batch in records.chunk_by(|(delay, _), (other, _)| delay == other) {
         let mut records: Vec<_> = batch.iter().map(|(_, record)| (None, record.clone())).collect();

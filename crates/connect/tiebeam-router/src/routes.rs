@@ -49,6 +49,10 @@ impl Routes {
         Rule::new(spec.clone(), 0).map_err(|error| Problem::invalid(format!("the route is not valid: {error}")))?;
         let warnings = kinds::check(&spec.from).map_err(Problem::invalid)?;
         check_writable(&spec.to)?;
+        if spec.workflow_id.is_some() {
+            let version = self.context.cluster.version();
+            version.require(ClusterVersion::V5, "workflow_id in a route").map_err(Problem::conflict)?;
+        }
 
         // A route can be paused while its source or its target is missing.
         if !spec.paused {

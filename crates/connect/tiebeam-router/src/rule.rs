@@ -8,8 +8,10 @@ use tiebeam_expressions::random::Random;
 use tiebeam_expressions::value::{Fields, Value};
 use tiebeam_topics::batch::{Header, Record};
 use tiebeam_topics::catalog::{RESTORED_EVENT_HEADER, is_event_topic};
+use tiebeam_topics::item::ItemId;
 use tiebeam_wire::checksum::crc32c;
 use tiebeam_workflow::FailureNotice;
+use tiebeam_workflow::limits::ID_BYTES_MAX;
 
 /// The size of the values of a batch beyond which no further record is added, in bytes.
 const BATCH_BYTES: usize = 1024 * 1024;
@@ -30,6 +32,7 @@ pub(crate) struct Rule {
     /// The filter's conditions on the key. Only these apply to a deletion, which has no value.
     key_filter: Option<Relaxed>,
     transform: Option<Expression>,
+    workflow_id: Option<Expression>,
     /// Converts the result of the filter as JSONata converts a condition.
     to_boolean: Expression,
 }
@@ -38,7 +41,7 @@ pub(crate) struct Rule {
 #[derive(Debug)]
 pub(crate) struct Input {
     pub(crate) topic: String,
-    /// Distinguishes the topic from earlier ones with its name.
+    /// Distinguishes the topic that first stored the record from others with its name. A restore keeps it.
     pub(crate) incarnation: u64,
     pub(crate) partition: u32,
     pub(crate) record: Record,
@@ -49,6 +52,7 @@ pub(crate) struct Input {
 /// A record on its way to the target.
 #[derive(Debug)]
 pub(crate) struct Message {
+    /// A workflow instance gets it as its id.
     pub(crate) idempotency_key: String,
     /// The record's partition in the source.
     pub(crate) partition: u32,
@@ -67,6 +71,8 @@ pub(crate) enum RuleError {
     NotJson(String),
     #[error("transform: it has no result; hint: check the names of its fields, or leave such records out by filter")]
     NoResult,
+    #[error("workflow_id: its result is not a number or a text of 1 to {ID_BYTES_MAX} bytes")]
+    WorkflowId,
 }
 
 impl Rule {
@@ -76,10 +82,11 @@ impl Rule {
         let parse = |key, text: &str| Expression::parse(text).map_err(|error| RuleError::Expression { key, error });
         let filter = spec.filter.as_deref().map(|text| parse("filter", text)).transpose()?;
         let transform = spec.transform.as_deref().map(|text| parse("transform", text)).transpose()?;
+        let workflow_id = spec.workflow_id.as_deref().map(|text| parse("workflow_id", text)).transpose()?;
         let passes_deletions = spec.to.topic().is_some() && filter.as_ref().is_some_and(Expression::may_read_input);
         let key_filter = filter.as_ref().and_then(|filter| filter.relax("record", "key"));
         let to_boolean = parse("filter", "$boolean($result)")?;
-        Ok(Self { spec, id, filter, passes_deletions, key_filter, transform, to_boolean })
+        Ok(Self { spec, id, filter, passes_deletions, key_filter, transform, workflow_id, to_boolean })
     }
 
     /// Returns whether the route needs values as JSON.
@@ -94,18 +101,20 @@ impl Rule {
             return Ok(None);
         }
 
-        let mut idempotency_key = self.idempotency_key(&input);
-        let starts_workflow = matches!(self.spec.to, RouteTarget::Workflow(_) | RouteTarget::WorkflowCode(_));
+        let (mut idempotency_key, seed) = self.identify(&input);
+        let starts_workflow = self.spec.to.is_workflow();
         if starts_workflow || self.spec.to.topic().is_some() {
             mark_failure(&mut input);
         }
+        let mut mark = "";
         if starts_workflow && let Some(failed) = input.record.header(FAILURE_HEADER) {
             // A handler that always fails would otherwise start itself for ever.
             if failed == HANDLER {
                 return Ok(None);
             }
-            idempotency_key.push_str(FailureNotice::HANDLER_MARK);
+            mark = FailureNotice::HANDLER_MARK;
         }
+        idempotency_key.push_str(mark);
 
         // Only a topic can take the bytes of a schema.
         if input.decoded.is_some() && !matches!(self.spec.to, RouteTarget::Topic(_)) {
@@ -115,7 +124,8 @@ impl Rule {
         let partition = input.partition;
         // The filter may have let an earlier value of the deleted key through.
         let is_deletion = input.record.value.is_none() && input.record.key.is_some();
-        if is_deletion && self.passes_deletions || self.filter.is_none() && self.transform.is_none() {
+        let has_expression = self.filter.is_some() || self.transform.is_some() || self.workflow_id.is_some();
+        if is_deletion && self.passes_deletions || !has_expression {
             let is_selected = self.has_kind(&input.record) && self.may_select_key(&input, now_ms);
             return Ok(is_selected.then_some(Message { idempotency_key, partition, record: input.record }));
         }
@@ -126,8 +136,7 @@ impl Rule {
         let value = input.decoded.as_deref().or(input.record.value.as_deref()).map(parse).transpose()?;
         let variables = Fields::from_iter([("record".into(), describe(&input, &idempotency_key))]);
         // Each attempt gets the same numbers, since receivers may refuse a known key with another body.
-        let position = input.record.offset.get() ^ u64::from(input.partition) << 48;
-        let mut random = Random::new([position, self.id ^ u64::from(crc32c(idempotency_key.as_bytes()))]);
+        let mut random = Random::new([seed, self.id ^ u64::from(crc32c(idempotency_key.as_bytes()))]);
         let mut evaluate = |key, expression: &Expression, variables: &Fields| {
             let result = expression.evaluate(value.as_ref(), variables, Environment { now_ms, random: &mut random });
             result.map_err(|error| RuleError::Expression { key, error })
@@ -146,6 +155,9 @@ impl Rule {
         if let Some(transform) = self.transform.as_ref().filter(|_| !is_tombstone) {
             let result = evaluate("transform", transform, &variables)?.ok_or(RuleError::NoResult)?;
             record.value = Some(result.to_string().into());
+        }
+        if let Some(expression) = &self.workflow_id {
+            idempotency_key = to_workflow_id(evaluate("workflow_id", expression, &variables)?)? + mark;
         }
         Ok(Some(Message { idempotency_key, partition, record }))
     }
@@ -187,11 +199,22 @@ impl Rule {
         key_filter.may_hold(&variables, Environment { now_ms, random: &mut Random::new([0, self.id]) })
     }
 
+    /// Returns the idempotency key of a record, and a seed for its random numbers. All copies of an item get the same.
+    fn identify(&self, input: &Input) -> (String, u64) {
+        match ItemId::carried_by(&input.record) {
+            Some(item) => {
+                let id = ItemId::derive("route", &[&self.id.to_be_bytes(), &item.to_bytes()]);
+                (format!("{}.{id}", self.spec.name), id.to_u64())
+            }
+            None => (self.key_of_place(input), input.record.offset.get() ^ u64::from(input.partition) << 48),
+        }
+    }
+
     /// Returns `ROUTE.PARTITION.OFFSET.CHECKSUM`. A receiver drops a record whose key it knows, so the checksum covers
-    /// all cases in which an offset is used again: a new route or topic with an old name, and a restored partition.
+    /// all cases in which an offset is used again: a new route or topic with an old name, a restore and a recovery.
     /// The key and the value distinguish records without a timestamp. Headers don't count, since a dead
     /// letter may lose them.
-    fn idempotency_key(&self, input: &Input) -> String {
+    fn key_of_place(&self, input: &Input) -> String {
         let Input { incarnation, partition, record, .. } = input;
         let [key, value] =
             [&record.key, &record.value].map(|field| u64::from(crc32c(field.as_deref().unwrap_or_default())));
@@ -208,6 +231,14 @@ fn mark_failure(Input { topic, record, .. }: &mut Input) {
     {
         let failed = if event.data["handler"].as_bool() == Some(true) { HANDLER } else { "workflow" };
         record.headers.push(Header { key: FAILURE_HEADER.to_owned(), value: Some(failed.into()) });
+    }
+}
+
+fn to_workflow_id(result: Option<Value>) -> Result<String, RuleError> {
+    match result {
+        Some(Value::String(text)) if (1..=ID_BYTES_MAX).contains(&text.len()) => Ok(text.to_string()),
+        Some(number @ Value::Number(_)) => Ok(number.to_string()),
+        _ => Err(RuleError::WorkflowId),
     }
 }
 
@@ -409,13 +440,55 @@ mod tests {
         assert_eq!(outcomes, ["\"node.left\"", "filtered", "\"alarm.raised\"", "filtered"]);
     }
 
+    #[test]
+    fn copies_of_an_item_get_one_golden_key_and_the_same_random_numbers() {
+        let send = |id, offset| {
+            let mut input = input(Some(b"{}"));
+            input.record.offset = Offset::ZERO.advance(offset);
+            ItemId::derive("task", &[b"a/1"]).attach(&mut input.record);
+            let message = Rule::new(spec(None, Some("$uuid()")), id).unwrap().apply(input, 0).unwrap().unwrap();
+            (message.idempotency_key, message.record.value)
+        };
+        assert_eq!(send(7, 1).0, "big.0ce0545a0e3f3ecfd29e50dc223ac475");
+        assert_eq!(send(7, 1), send(7, 2));
+        assert_ne!(send(7, 1).0, send(8, 1).0, "a route that is created again has keys of its own");
+    }
+
+    /// Users may choose equal values, and earlier releases have sent the key of the place for such records.
+    #[test]
+    fn header_idempotency_key_does_not_identify_a_record() {
+        let Input { record, .. } = input(None);
+        let input = Input { record: record.with_header("idempotency-key", "1"), ..input(None) };
+        assert_eq!(Rule::new(spec(None, None), 7).unwrap().identify(&input).0, "big.2.15.a2d74e1c");
+    }
+
+    #[test]
+    fn workflow_id_comes_from_the_record_before_its_transform() {
+        let start = |expression: &str, input| {
+            let mut spec = spec(None, Some("{}"));
+            spec.to = RouteTarget::Workflow("ship".into());
+            spec.workflow_id = Some(expression.to_owned());
+            Rule::new(spec, 7).unwrap().apply(input, 0).map(|message| message.unwrap().idempotency_key)
+        };
+        let order = || input(Some(br#"{"id": 7}"#));
+        assert_eq!(start("'order-' & id", order()).unwrap(), "order-7");
+        assert_eq!(start("id", order()).unwrap(), "7");
+        assert_eq!(start("$pad('', 256, 'a')", order()).unwrap().len(), ID_BYTES_MAX);
+        for unfit in ["missing", "''", "$", "$pad('', 257, 'a')"] {
+            assert!(matches!(start(unfit, order()), Err(RuleError::WorkflowId)), "{unfit}");
+        }
+
+        let failure = Input { record: order().record.with_header(FAILURE_HEADER, "workflow"), ..order() };
+        assert_eq!(start("id", failure).unwrap(), format!("7{}", FailureNotice::HANDLER_MARK));
+    }
+
     /// Nodes of different versions must compute the same key, and no two records may share one.
     #[test]
     fn idempotency_key_is_golden_and_differs_if_an_offset_is_used_again() {
         let key = |id, change: fn(&mut Input)| {
             let mut input = input(None);
             change(&mut input);
-            Rule::new(spec(None, None), id).unwrap().idempotency_key(&input)
+            Rule::new(spec(None, None), id).unwrap().identify(&input).0
         };
         assert_eq!(key(7, |_| {}), "big.2.15.a2d74e1c");
         let keys = [

@@ -314,17 +314,16 @@ impl RunningRoute {
     /// Sends the first of `deliveries`, at least one.
     async fn deliver(&self, rule: Arc<Rule>, topic: &str, deliveries: &[Delivery]) -> Result<Handled, SendError> {
         let targets = &self.runner.targets;
-        let incarnation = match targets.topics.entry(topic).await {
-            // Raft groups are never used again, so the first one identifies this incarnation of the topic.
-            Ok(entry) => entry.meta.partitions.first().map_or(0, |partition| partition.group.0),
+        let source = match targets.topics.entry(topic).await {
+            Ok(entry) => Some(entry),
             // Dead letters outlive a former source.
-            Err(TopicError::NotFound(_)) if !source_topics(&self.stored.spec).contains(topic) => 0,
+            Err(TopicError::NotFound(_)) if !source_topics(&self.stored.spec).contains(topic) => None,
             Err(error) => return Err(SendError::Outage(error_chain(&error))),
         };
 
         let input = |delivery: &Delivery| Input {
             topic: topic.to_owned(),
-            incarnation,
+            incarnation: source.as_ref().map_or(0, |source| source.incarnation_at(delivery.partition, delivery.offset)),
             partition: delivery.partition,
             record: delivery.record.clone(),
             decoded: None,

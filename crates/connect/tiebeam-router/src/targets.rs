@@ -15,6 +15,7 @@ use tiebeam_http::{RestrictedClient, retry_after};
 use tiebeam_kv::settings::Settings;
 use tiebeam_models::{ModelErrorKind, Models};
 use tiebeam_topics::batch::Record;
+use tiebeam_topics::item::ItemId;
 use tiebeam_topics::{PublishError, Topics};
 use tiebeam_workflow::{StartDeployedError, Workflows};
 use tiebeam_world::error_chain;
@@ -92,9 +93,15 @@ impl Targets {
 
     async fn publish(&self, topic: &str, messages: Vec<Message>) -> Result<(), SendError> {
         let partitions = self.topics.entry(topic).await.map_err(|error| outage(&error))?.meta.partitions.len() as u32;
+        let has_item_ids = self.topics.has_item_ids().await.map_err(|error| outage(&error))?;
         let records = messages.into_iter().map(|Message { idempotency_key, partition, record }| {
+            let item = ItemId::derive("copy", &[idempotency_key.as_bytes()]);
+            let mut record = with_key_header(record, idempotency_key);
+            if has_item_ids {
+                item.attach(&mut record);
+            }
             // Records without a key would be spread over all partitions, and lose their order.
-            (record.key.is_none().then_some(partition % partitions), with_key_header(record, idempotency_key))
+            (record.key.is_none().then_some(partition % partitions), record)
         });
         let mut records: Vec<_> = records.collect();
 

@@ -63,6 +63,8 @@ impl RouteSpec {
         require!(retries.len() <= RETRIES_MAX, "retries", "it has more than {RETRIES_MAX} pauses");
         require!(retries.iter().all(|pause| *pause <= SPAN_MAX), "retries", "a pause is longer than {SPAN_MAX}");
         require!(timeout.ms > 0 && *timeout <= SPAN_MAX, "timeout", "{timeout} is not between 1ms and {SPAN_MAX}");
+        let has_effect = self.workflow_id.is_none() || self.to.is_workflow();
+        require!(has_effect, "workflow_id", "it has no effect, since the route starts no workflow");
         self.check_target()?;
         self.check_headers()
     }

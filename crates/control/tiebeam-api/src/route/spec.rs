@@ -23,6 +23,10 @@ pub struct RouteSpec {
     /// A JSONata expression whose result is sent as JSON. Default: the value is sent as it is.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub transform: Option<String>,
+    /// A JSONata expression whose result is the id of the workflow instance. A record whose id is in use starts nothing.
+    /// Default: the record's idempotency key.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub workflow_id: Option<String>,
     /// Headers of the requests to a webhook or a service.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub headers: BTreeMap<String, String>,
@@ -107,6 +111,7 @@ impl RouteSpec {
             to,
             filter: None,
             transform: None,
+            workflow_id: None,
             headers: BTreeMap::new(),
             secrets: BTreeMap::new(),
             start: RouteStart::default(),
@@ -119,6 +124,12 @@ impl RouteSpec {
 }
 
 impl RouteTarget {
+    /// Returns whether each record starts a workflow.
+    #[must_use]
+    pub const fn is_workflow(&self) -> bool {
+        matches!(self, Self::Workflow(_) | Self::WorkflowCode(_))
+    }
+
     /// Returns the topic to which the route publishes.
     #[must_use]
     pub fn topic(&self) -> Option<&str> {
