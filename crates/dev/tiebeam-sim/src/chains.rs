@@ -1,29 +1,35 @@
-//! Tests features in combination: each accepted item is delivered, or somebody is told.
+//! Tests features in combination: each accepted item has exactly one effect, or somebody is told.
 //!
-//! A seed draws a [`Script`]: a chain of topics with a link between each two, and a list of steps.
+//! A seed draws a [`Script`]: a chain of topics with a link after each, and a list of steps.
 //!
 //! ```text
-//! items ─▶ topic-0 ─ queue ─▶ topic-1 ─ workflow ─▶ topic-2 ─ route ─▶ topic-3
+//! items ─▶ topic-0 ─ queue ─▶ topic-1 ─ route ─▶ topic-2 ─ family ─▶ service
 //! ```
 //!
 //! All nodes publish numbered items to the first topic. One edge runs the consumers and workers, and links refuse some
 //! items at first. Meanwhile the steps cause faults and do what operators do. At the end the operator resumes all
-//! links, and sends again the dead letters that the cluster shows. Each acknowledged item must then
+//! links, and redrives, retries or replaces the dead letters that the cluster shows. Each acknowledged item must then
 //!
-//! - be in the last topic, or
+//! - have reached the service, or
 //! - have an offset that an event reports as lost, or
 //! - have been given up by the operator: with a deleted topic, or by going back to a backup or to an outdated core.
 //!
-//! So an item that waits where nobody sees it counts as missing. Items may arrive twice and in any order.
+//! So an item that waits where nobody sees it counts as missing. Every workflow must have ended, too.
+//!
+//! Items may arrive in any order. An item may arrive twice, but only with the same idempotency key, which no other item
+//! has. A link may repeat a record that it has confirmed only if a fault lay between.
 
 // Files in a later line build on those in earlier lines:
 //
-// - `link`, `script`, `ledger`: what a run does, and what must come of it; no IO
-// - `client`, then `actor`, `workflows`, `relays`, `operator`, `audit`, `process`: what runs on the nodes
-// - `driver`, `disasters`, `steps`: what runs outside of them, and lets the time pass
+// - `link`, `script`, `definitions`, `ledger`, `service`, `confirmations`: what a run does, and what must come of it
+// - `client`, then `actor`, `tasks`, `workflows`, `worker`, `relays`: the application on the nodes
+// - `operator`, `remedies`, `audit`, `process`: the operator's requests, and the nodes themselves
+// - `driver`, `disasters`, `steps`: what runs outside of the nodes, and lets the time pass
 mod actor;
 mod audit;
 mod client;
+mod confirmations;
+mod definitions;
 mod disasters;
 mod driver;
 mod ledger;
@@ -31,8 +37,12 @@ mod link;
 mod operator;
 mod process;
 mod relays;
+mod remedies;
 mod script;
+mod service;
 mod steps;
+mod tasks;
+mod worker;
 mod workflows;
 
 use tracing::Level;

@@ -4,14 +4,16 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::{Error, ensure};
+use serde::Deserialize;
 use tiebeam_admin_client::api::LossView;
 use tiebeam_admin_client::operations::{GetRoute, ListEvents};
+use tiebeam_topics::batch::Record;
 use tiebeam_topics::partition::Extent;
 use tiebeam_topics::{Cursor, ReadOptions, Start};
 use tiebeam_workflow::{InstanceFilter, Status};
 use tiebeam_world::lock;
 
-use super::ledger::{Item, Location};
+use super::ledger::{Item, Location, Time};
 use super::link::{Link, LinkKind, Reader, topic_name};
 use super::operator::Operator;
 
@@ -21,6 +23,13 @@ const TRIM_TIMEOUT: Duration = Duration::from_secs(5);
 pub(super) struct Contents {
     pub(super) items: BTreeSet<Item>,
     end: Cursor,
+}
+
+/// The value of a record that a route has copied.
+#[derive(Deserialize)]
+struct RoutedValue {
+    /// The partition and the offset of the original.
+    origin: (u32, u64),
 }
 
 impl Operator {
@@ -35,7 +44,10 @@ impl Operator {
             for (partition, record) in &page.records {
                 let item = self.client.item(record)?;
                 let location = Location { topic, partition: *partition, offset: record.offset.get() };
-                self.client.ledger().locate(self.client.now(), item, location);
+                let is_new = self.client.ledger().locate(self.client.now(), item, location);
+                if is_new {
+                    self.confirm_copy(item, topic, record);
+                }
                 items.insert(item);
             }
             if page.next == cursor {
@@ -43,6 +55,16 @@ impl Operator {
             }
             cursor = page.next;
         }
+    }
+
+    /// Counts a record that a route has published to `topic` as the confirmation of its original.
+    fn confirm_copy(&self, item: Item, topic: usize, record: &Record) {
+        let value = record.value.as_deref().unwrap_or_default();
+        let Ok(RoutedValue { origin: (partition, offset) }) = serde_json::from_slice(value) else { return };
+
+        let age_ms = self.client.handle.cluster().clock().now_ms() - record.timestamp_ms;
+        let at = Time(self.client.now().0.saturating_add_signed(-age_ms * 1_000_000));
+        self.client.confirm(at, item, Location { topic: topic - 1, partition, offset });
     }
 
     /// Deletes the records of a link's source, once the ledger knows their offsets.

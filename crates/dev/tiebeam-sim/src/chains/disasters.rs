@@ -2,13 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use anyhow::ensure;
 use tiebeam_admin_client::operations::RestoreBackup;
 use tiebeam_wire::{GroupId, NodeId};
 use tiebeam_world::lock;
 
 use super::driver::Driver;
 use super::ledger::{Item, Time};
-use super::link::{Link, Reader};
+use super::link::{Link, Reader, topic_name};
 use super::operator::Operator;
 use crate::node_context::random_in;
 use crate::simulation::SECOND;
@@ -21,6 +22,24 @@ impl Driver {
     pub(super) fn read_losses(&mut self) -> anyhow::Result<()> {
         for link in self.links() {
             self.ask("read the losses", |operator| operator.read_losses(link))?;
+        }
+        Ok(())
+    }
+
+    /// Returns the items of each topic.
+    pub(super) fn read_topics(&mut self) -> anyhow::Result<Vec<BTreeSet<Item>>> {
+        let mut topics = Vec::new();
+        for link in self.links() {
+            topics.push(self.ask("read the topic", |operator| operator.scan(link.index))?.items);
+        }
+        Ok(topics)
+    }
+
+    /// Fails unless each topic still has its saved items. The service wouldn't miss those that it has already got.
+    fn expect_items(&mut self, saved: &[BTreeSet<Item>]) -> anyhow::Result<()> {
+        for (topic, items) in self.read_topics()?.iter().enumerate() {
+            let lost: Vec<_> = saved[topic].difference(items).map(|item| item.number).collect();
+            ensure!(lost.is_empty(), "{} has lost the items {lost:?}", topic_name(topic));
         }
         Ok(())
     }
@@ -50,7 +69,9 @@ impl Driver {
         self.drain_into(link.index)?;
         self.ask("delete the topic", |operator| operator.delete_source(link))?;
         self.note("  the topic is deleted");
-        self.ask("read the next topic", |operator| operator.scan(link.index + 1))?;
+        if !link.is_last {
+            self.ask("read the next topic", |operator| operator.scan(link.index + 1))?;
+        }
         self.ledger().delete_topic(link.index, saved);
         self.start_publishing();
         Ok(())
@@ -59,6 +80,7 @@ impl Driver {
     /// Restores a backup into new cores. The edge keeps running, but can't reach them until they have the data.
     pub(super) fn restore(&mut self) -> anyhow::Result<()> {
         self.read_losses()?;
+        let saved = self.read_topics()?;
         let saved_until = self.now();
         let backup = self.ask("back up", Operator::back_up)?;
         self.note("  the backup is complete");
@@ -69,12 +91,14 @@ impl Driver {
             self.simulation.start(core);
         }
         self.ask("restore", |operator| operator.restore(RestoreBackup::new(backup.clone())))?;
-        self.reconnect_edge()
+        self.reconnect_edge()?;
+        self.expect_items(&saved)
     }
 
     /// Recovers from a core that was cut off before the others were lost. The edge keeps running.
     pub(super) fn recover(&mut self) -> anyhow::Result<()> {
         self.read_losses()?;
+        let saved = self.read_topics()?;
         // Otherwise its groups would continue from different moments, and could lose any item that is under way.
         self.wait_until("the cores have equal replicas", Self::are_replicas_equal)?;
         let saved_until = self.now();
@@ -89,7 +113,8 @@ impl Driver {
             self.simulation.start(self.cores[0]);
         }
         self.ask("recover", |operator| operator.recover(lost))?;
-        self.reconnect_edge()
+        self.reconnect_edge()?;
+        self.expect_items(&saved)
     }
 
     fn are_replicas_equal(&self) -> bool {
@@ -104,6 +129,7 @@ impl Driver {
 
     /// Lets the edge learn things that the cluster is about to forget, and then ends `cores`.
     fn lose(&mut self, cores: &[NodeId], saved_until: Time) -> anyhow::Result<()> {
+        let unsaved_from = self.now();
         self.publishers.clear();
         if random_in(0..2) == 0 {
             self.note("  the edge starts again");
@@ -125,6 +151,7 @@ impl Driver {
         // Acknowledgements may still be on their way.
         self.pass(SECOND / 10)?;
         self.ledger().roll_back(saved_until..self.now());
+        self.ledger().forget_deliveries(unsaved_from);
         Ok(())
     }
 

@@ -43,8 +43,7 @@ pub(super) struct Driver {
 
 impl Driver {
     pub(super) fn new(seed: u64, script: &Script, level: Level) -> anyhow::Result<Self> {
-        let links = script.links.iter().enumerate().map(|(index, kind)| Link { index, kind: *kind }).collect();
-        let processes = Arc::new(Processes { links, ..Processes::default() });
+        let processes = Arc::new(Processes { links: script.chain(), ..Processes::default() });
         let starting = Arc::clone(&processes);
         let work = Arc::new(move |node_ctx| Arc::clone(&starting).start(node_ctx).boxed());
 
@@ -202,14 +201,15 @@ impl Driver {
         }
     }
 
-    /// Describes a failed run: its history, the trails of missing items, and what the cluster shows of each link.
+    /// Describes a failed run: its history, the trails of the items at fault, and what the cluster shows of each link.
     pub(super) fn report(&mut self) -> String {
         let timed = |(at, text): &(Time, String)| format!("{at:>11}  {text}");
         let mut lines: Vec<_> = self.history.iter().map(timed).collect();
 
         self.publishers.clear();
         let mut shown = Vec::new();
-        if let Some(operator) = self.operator(self.cores[0]) {
+        let culprit = self.ledger().culprit;
+        if let Some(operator) = self.operator(self.cores[0]).filter(|_| culprit.is_none()) {
             for link in self.links() {
                 let operator = operator.clone();
                 let describe = operator.clone().scan(link.index).then(move |_| operator.describe(link));
@@ -223,7 +223,7 @@ impl Driver {
         // After a step has failed, other items may simply be under way.
         let mut missing = (1..=self.links().len() + 1).map(|topic| ledger.missing_before(topic));
         let furthest_behind = missing.find(|items| !items.is_empty()).unwrap_or_default();
-        for item in furthest_behind.into_iter().take(TRAILS_MAX) {
+        for item in culprit.map_or(furthest_behind, |item| vec![item]).into_iter().take(TRAILS_MAX) {
             lines.push(format!("item {}:", item.number));
             lines.extend(ledger.trail(item).iter().map(timed));
         }

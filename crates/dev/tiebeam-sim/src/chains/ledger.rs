@@ -42,15 +42,17 @@ enum Fate {
 #[derive(Debug, Default)]
 pub(super) struct Ledger {
     entries: BTreeMap<Item, Entry>,
-    /// The items that the last topic had when it was last read.
-    delivered: BTreeSet<Item>,
     /// The locations that events have reported as lost.
     reported: BTreeSet<Location>,
+    /// The first item that has broken a rule.
+    pub(super) culprit: Option<Item>,
 }
 
 #[derive(Debug, Default)]
 struct Entry {
     accepted_at: Option<Time>,
+    /// When it first reached the service, as far as the cluster can know.
+    delivered_at: Option<Time>,
     locations: BTreeSet<Location>,
     is_reported: bool,
     is_given_up: bool,
@@ -71,6 +73,10 @@ impl Ledger {
         item
     }
 
+    pub(super) fn offered(&self) -> Vec<Item> {
+        self.entries.keys().copied().collect()
+    }
+
     pub(super) fn was_offered(&self, item: Item) -> bool {
         self.entries.contains_key(&item)
     }
@@ -88,18 +94,27 @@ impl Ledger {
         self.locate(now, item, location);
     }
 
-    /// Records where an item is stored.
-    pub(super) fn locate(&mut self, now: Time, item: Item, location: Location) {
+    /// Records where an item is stored. Returns whether that is news.
+    pub(super) fn locate(&mut self, now: Time, item: Item, location: Location) -> bool {
         let entry = self.entries.entry(item).or_default();
-        if entry.locations.insert(location) {
+        let is_new = entry.locations.insert(location);
+        if is_new {
             entry.is_reported |= self.reported.contains(&location);
             entry.trail.push((now, format!("is at {location}")));
         }
+        is_new
     }
 
-    /// Replaces the contents of the last topic. An item that has left it is no longer delivered.
-    pub(super) fn set_delivered(&mut self, items: BTreeSet<Item>) {
-        self.delivered = items;
+    /// Records that an item has reached the service.
+    pub(super) fn deliver(&mut self, now: Time, item: Item) {
+        self.entries.entry(item).or_default().delivered_at.get_or_insert(now);
+    }
+
+    /// Expects those items again that have reached the service only after the state from which the cluster continues.
+    pub(super) fn forget_deliveries(&mut self, since: Time) {
+        for entry in self.entries.values_mut() {
+            entry.delivered_at.take_if(|at| *at >= since);
+        }
     }
 
     /// Records that an event names `location` as lost.
@@ -144,6 +159,12 @@ impl Ledger {
             .collect()
     }
 
+    /// Returns the items whose records may be gone, whether or not they were delivered.
+    pub(super) fn excused(&self) -> Vec<Item> {
+        let excused = self.entries.iter().filter(|(_, entry)| entry.is_reported || entry.is_given_up);
+        excused.map(|(item, _)| *item).collect()
+    }
+
     pub(super) fn trail(&self, item: Item) -> &[(Time, String)] {
         &self.entries[&item].trail
     }
@@ -155,7 +176,7 @@ impl Ledger {
     fn fate(&self, item: Item) -> Fate {
         match self.entries[&item] {
             Entry { accepted_at: None, .. } => Fate::NotAccepted,
-            _ if self.delivered.contains(&item) => Fate::Delivered,
+            Entry { delivered_at: Some(_), .. } => Fate::Delivered,
             Entry { is_reported: true, .. } => Fate::ReportedLost,
             Entry { is_given_up: true, .. } => Fate::GivenUp,
             _ => Fate::Missing,
@@ -200,14 +221,15 @@ mod tests {
     }
 
     #[test]
-    fn accepted_item_is_missing_unless_the_last_topic_has_it_now() {
+    fn accepted_item_is_missing_unless_the_cluster_knows_of_its_delivery() {
         let mut ledger = Ledger::default();
         ledger.offer();
         let item = accept(&mut ledger, 0);
         assert_eq!(ledger.missing(), [item]);
-        ledger.set_delivered([item].into());
+        ledger.deliver(Time(5), item);
+        ledger.forget_deliveries(Time(6));
         assert_eq!(ledger.to_string(), "1 delivered, 0 reported as lost, 0 given up, 1 not accepted");
-        ledger.set_delivered([].into());
+        ledger.forget_deliveries(Time(5));
         assert_eq!(ledger.missing(), [item]);
     }
 

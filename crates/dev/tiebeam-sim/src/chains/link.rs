@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-/// How items get from one topic to the next.
+/// How items get from one topic to the next, or to the service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, clap::ValueEnum)]
 #[non_exhaustive]
 pub enum LinkKind {
@@ -22,6 +22,21 @@ pub enum LinkKind {
     Workflow,
     /// The same with a deployed definition.
     Definition,
+    /// A route starts a definition for each, whose only task publishes it.
+    Task,
+    /// A route starts a definition with two parallel children. One approves the item, and the other publishes it.
+    Family,
+    /// The same with workflows in Rust.
+    RustFamily,
+    /// A route starts a definition whose task waits for a worker, which publishes the item.
+    Activity,
+}
+
+impl LinkKind {
+    /// Returns whether it can be the last link. The other kinds can only write to a topic.
+    pub(super) const fn can_call_service(self) -> bool {
+        !matches!(self, Self::Delay | Self::Transaction | Self::Route | Self::Actor)
+    }
 }
 
 /// The kind of reader that a link has in its source.
@@ -32,11 +47,15 @@ pub(super) enum Reader {
     Route,
 }
 
-/// Carries items from the topic with its index to the next one.
+/// Carries items from the topic with its index to the next one, or to the service.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(super) struct Link {
     pub(super) index: usize,
     pub(super) kind: LinkKind,
+    /// Whether it calls the service instead of publishing.
+    pub(super) is_last: bool,
+    /// Whether the script ends the process that runs its worker.
+    pub(super) may_lose_worker: bool,
 }
 
 impl Link {
@@ -56,13 +75,28 @@ impl Link {
     pub(super) const fn reader(self) -> Reader {
         match self.kind {
             LinkKind::Queue => Reader::Queue,
-            LinkKind::Route | LinkKind::Actor => Reader::Route,
-            _ => Reader::Group,
+            LinkKind::Group | LinkKind::Delay | LinkKind::Transaction | LinkKind::Workflow | LinkKind::Definition => {
+                Reader::Group
+            }
+            LinkKind::Route
+            | LinkKind::Actor
+            | LinkKind::Task
+            | LinkKind::Family
+            | LinkKind::RustFamily
+            | LinkKind::Activity => Reader::Route,
         }
     }
 
     pub(super) const fn has_workflows(self) -> bool {
-        matches!(self.kind, LinkKind::Workflow | LinkKind::Definition)
+        matches!(
+            self.kind,
+            LinkKind::Workflow
+                | LinkKind::Definition
+                | LinkKind::Task
+                | LinkKind::Family
+                | LinkKind::RustFamily
+                | LinkKind::Activity
+        )
     }
 }
 

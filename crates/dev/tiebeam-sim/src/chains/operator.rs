@@ -8,20 +8,22 @@ use tiebeam_admin_client::ErrorKind;
 use tiebeam_admin_client::api::route::RouteSpec;
 use tiebeam_admin_client::api::{BackupJobStatus, RecoveryRequest};
 use tiebeam_admin_client::operations::{
-    ApplyRoute, CreateBackup, DeleteRoute, GetRoute, ListBackupJobs, RecoverCluster, RedriveRoute, RestoreBackup,
+    ApplyRoute, CreateBackup, DeleteRoute, ListBackupJobs, RecoverCluster, RestoreBackup,
 };
 use tiebeam_topics::catalog::TopicError;
 use tiebeam_topics::queue::{Queue, QueueError, QueueOptions};
 use tiebeam_topics::settings::SettingChanges;
 use tiebeam_topics::{GroupError, Topics};
 use tiebeam_wire::NodeId;
-use tiebeam_workflow::InstanceFilter;
 use tiebeam_world::lock;
 
 use super::client::{Client, REFUSED_ONE_IN};
 use super::link::{Link, LinkKind, Reader, topic_name};
-use super::{actor, workflows};
+use super::{actor, definitions};
 use crate::node_context::random_in;
+
+/// A route starts one of this many workflows with an input that no retry can help.
+const MALFORMED_ONE_IN: usize = 11;
 
 const JOB_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
@@ -66,31 +68,34 @@ impl Operator {
 
     /// Creates what the cluster stores of a link, or gives it other options.
     pub(super) async fn apply(self, link: Link) -> anyhow::Result<()> {
-        match link.kind {
-            LinkKind::Queue => {
+        for (name, definition) in definitions::of_link(link) {
+            self.client.handle.workflows().deploy(&name, &definition.to_string()).await?;
+        }
+
+        match link.reader() {
+            Reader::Group => {}
+            Reader::Queue => {
                 let lease = Duration::from_millis(random_in(2_000..4_000));
                 self.queue(link).create(QueueOptions::default().lease(lease).deliveries_max(2)).await?;
             }
-            LinkKind::Route | LinkKind::Actor => {
-                self.admin.send(ApplyRoute::new(self.route(link)?)).await?;
-            }
-            LinkKind::Definition => {
-                self.client.handle.workflows().deploy(&link.name(), workflows::DEFINITION).await?;
-            }
-            _ => {}
+            Reader::Route => drop(self.admin.send(ApplyRoute::new(self.route(link)?)).await?),
         }
         Ok(())
     }
 
     fn route(&self, link: Link) -> serde_json::Result<RouteSpec> {
-        let mut transform = format!(r#"{{"number": number, "topic": "{}"}}"#, link.target());
+        let mut transform = transform(link);
         if !lock(&self.client.shared.repaired).contains(&link.index) {
-            transform = format!("number % {REFUSED_ONE_IN} = {} ? $error('refused') : {transform}", link.index);
+            // These are other items than those that the link's workflows refuse.
+            let refused = (link.index + 3) % REFUSED_ONE_IN;
+            transform = format!("number % {REFUSED_ONE_IN} = {refused} ? $error('refused') : {transform}");
         }
 
         let to = match link.kind {
+            LinkKind::Route => json!({"topic": link.target()}),
             LinkKind::Actor => json!({"actor": actor::METHOD}),
-            _ => json!({"topic": link.target()}),
+            LinkKind::RustFamily => json!({"workflow_code": link.name()}),
+            _ => json!({"workflow": link.name()}),
         };
 
         serde_json::from_value(json!({
@@ -120,49 +125,6 @@ impl Operator {
                 deleted => Ok(deleted?),
             },
         }
-    }
-
-    /// Sends a link's dead letters again, but only if the cluster shows any.
-    pub(super) async fn redrive(self, link: Link) -> anyhow::Result<()> {
-        if link.has_workflows() {
-            self.retry_workflows(link).await?;
-        }
-        if self.count_dead_letters(link).await? == 0 {
-            return Ok(());
-        }
-        match link.reader() {
-            Reader::Group => drop(self.topics().redrive(&link.source(), &link.name(), None).await?),
-            Reader::Queue => drop(self.queue(link).redrive().await?),
-            Reader::Route => drop(self.admin.send(RedriveRoute::new(link.name())).await?),
-        }
-        Ok(())
-    }
-
-    pub(super) async fn count_dead_letters(&self, link: Link) -> anyhow::Result<u64> {
-        Ok(match link.reader() {
-            Reader::Group => {
-                let topic = format!("{}.{}.dead-letter", link.source(), link.name());
-                self.topics().dead_letters(&topic, &link.name()).count().await?
-            }
-            Reader::Queue => self.queue(link).status().await?.counts.dead_letters,
-            Reader::Route => self.admin.send(GetRoute::new(link.name())).await?.dead_letters.unwrap_or(0),
-        })
-    }
-
-    async fn retry_workflows(&self, link: Link) -> anyhow::Result<()> {
-        let workflows = self.client.handle.workflows();
-        let filter = InstanceFilter { definition: Some(link.name()), dead_letters: true, ..InstanceFilter::default() };
-        for failed in workflows.list(&filter, 100).await? {
-            let id = &failed.view.id;
-            if random_in(0..2) == 0 {
-                tracing::info!(id, "the operator retries a workflow");
-                workflows.retry(id).await?;
-            } else {
-                tracing::info!(id, "the operator redrives a workflow");
-                workflows.redrive(id, &tiebeam_world::random().to_string()).await?;
-            }
-        }
-        Ok(())
     }
 
     /// Makes a backup, and returns its id.
@@ -197,5 +159,23 @@ impl Operator {
         let view = self.admin.send(RecoverCluster::new(request)).await?;
         ensure!(view.is_complete, "the recovery waits for {}", view.waits_for.unwrap_or_default());
         Ok(())
+    }
+}
+
+/// Returns the expression that makes the value for a route's target.
+fn transform(link: Link) -> String {
+    match link.kind {
+        LinkKind::Route => r#"{"number": number, "origin": [$record.partition, $record.offset]}"#.to_owned(),
+        LinkKind::Actor => format!(r#"{{"number": number, "topic": "{}"}}"#, link.target()),
+        _ => format!(
+            r#"{{
+                "link": {link},
+                "item": {{"number": number}},
+                "is_malformed": number % {MALFORMED_ONE_IN} = {index},
+                "child_name": number % 2 = 0 ? $record.idempotency_key : null
+            }}"#,
+            index = link.index,
+            link = json!(link),
+        ),
     }
 }

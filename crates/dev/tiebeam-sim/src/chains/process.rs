@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
-use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use tiebeam_backup::MemoryStore;
 use tiebeam_node::durable::DurableCode;
@@ -13,9 +12,9 @@ use tiebeam_workflow::Registry;
 use tiebeam_world::lock;
 
 use super::client::{Client, Shared};
-use super::link::{Link, Reader};
+use super::link::{Link, LinkKind, Reader};
 use super::operator::Operator;
-use super::{actor, relays, workflows};
+use super::{actor, relays, worker, workflows};
 use crate::environment::Environment;
 use crate::node_context::NodeContext;
 use crate::workload::Cores;
@@ -83,11 +82,21 @@ impl Application for App {
     }
 
     fn start(&self, handle: Handle, _: toml::Table) -> BoxFuture<'static, Result<(), AppError>> {
-        if handle.cluster().role() == Role::Edge {
-            for link in self.links.iter().filter(|link| link.reader() != Reader::Route) {
-                drop(tiebeam_world::spawn("sim.relay", relays::run(self.client(&handle), *link)));
+        let client = self.client(&handle);
+        let links = self.links.clone();
+        Box::pin(async move {
+            if handle.cluster().role() != Role::Edge {
+                return Ok(());
             }
-        }
-        futures::future::ready(Ok(())).boxed()
+
+            // A node that stops waits for its tasks, so the consumers can commit what they have done.
+            for link in links.iter().filter(|link| link.reader() != Reader::Route) {
+                drop(handle.tasks().spawn(&link.name(), relays::run(client.clone(), *link)).await?);
+            }
+            if links.iter().any(|link| link.kind == LinkKind::Activity) {
+                drop(tiebeam_world::spawn("sim.worker", worker::run(client)));
+            }
+            Ok(())
+        })
     }
 }

@@ -6,7 +6,7 @@ use std::str::FromStr;
 use anyhow::ensure;
 use clap::ValueEnum;
 
-use super::link::LinkKind;
+use super::link::{Link, LinkKind};
 
 /// How many steps a seed draws beside its disaster.
 const STEPS: usize = 7;
@@ -17,7 +17,7 @@ const STEPS: usize = 7;
 pub struct Script {
     /// The number of cores. The cluster also has one edge, with the next id.
     pub cores: u64,
-    /// The links, from the first topic to the last.
+    /// The links, from the first topic on. If the last can't call the service, a [`LinkKind::Task`] follows it.
     pub links: Vec<LinkKind>,
     /// The faults and operations, in order.
     pub steps: Vec<Step>,
@@ -51,7 +51,7 @@ pub(super) enum Action {
     Expire,
     /// Deletes records that a link hasn't read, as Kafka's `DeleteRecords` does.
     Trim,
-    /// Redrives a link's dead letters, and retries its failed workflows.
+    /// Redrives a link's dead letters, and retries or replaces its failed workflows.
     Redrive,
     /// Deletes a link's group, queue or route, and creates it again.
     RecreateReader,
@@ -68,6 +68,14 @@ pub(super) enum Action {
 impl Action {
     const FAULTS: [Self; 4] = [Self::Crash, Self::Restart, Self::Freeze, Self::Isolate];
     const DISASTERS: [Self; 2] = [Self::Restore, Self::Recover];
+
+    /// Returns whether links must remember through this action which records they have confirmed.
+    pub(super) const fn is_orderly(self) -> bool {
+        matches!(
+            self,
+            Self::Restart | Self::Pause | Self::Alter | Self::AddPartition | Self::Expire | Self::Trim | Self::Redrive
+        )
+    }
 }
 
 impl Script {
@@ -100,6 +108,31 @@ impl Script {
             steps.insert(rng.usize(..=STEPS), Step { action, target: 0 });
         }
         Self { cores, links, steps }
+    }
+
+    /// Returns the links from the first topic to the service.
+    pub(super) fn chain(&self) -> Vec<Link> {
+        let mut kinds = self.links.clone();
+        if !kinds.last().is_some_and(|kind| kind.can_call_service()) {
+            kinds.push(LinkKind::Task);
+        }
+
+        let may_lose_worker = self.ends_edge();
+        let link = |index| Link { index, kind: kinds[index], is_last: index + 1 == kinds.len(), may_lose_worker };
+        (0..kinds.len()).map(link).collect()
+    }
+
+    /// Returns whether a step crashes or restarts the edge.
+    fn ends_edge(&self) -> bool {
+        let mut nodes = self.cores as usize + 1;
+        for step in &self.steps {
+            match step.action {
+                Action::Crash | Action::Restart if step.target % nodes == nodes - 1 => return true,
+                Action::Recover => nodes = 2,
+                _ => {}
+            }
+        }
+        false
     }
 
     pub(super) fn check(&self) -> anyhow::Result<()> {
@@ -163,6 +196,16 @@ mod tests {
                 assert!(steps.any(|step| step.action == *action), "no seed has {kind:?} and {action:?}");
             }
         }
+    }
+
+    #[test]
+    fn chain_gets_a_further_link_only_if_its_last_cannot_call_the_service() {
+        let chain = |last| {
+            let script = Script { cores: 1, links: vec![last], steps: Vec::new() };
+            script.chain().iter().map(|link| (link.kind, link.is_last)).collect::<Vec<_>>()
+        };
+        assert_eq!(chain(LinkKind::Queue), [(LinkKind::Queue, true)]);
+        assert_eq!(chain(LinkKind::Delay), [(LinkKind::Delay, false), (LinkKind::Task, true)]);
     }
 
     #[test]

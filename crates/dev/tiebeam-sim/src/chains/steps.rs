@@ -16,7 +16,8 @@ impl Driver {
         self.build().context("the chain can't be built")?;
         for step in steps {
             self.note(&step.to_string());
-            self.take(*step).with_context(|| format!("step {step} fails"))?;
+            let taken = if step.action.is_orderly() { self.take(*step) } else { self.take_as_fault(*step) };
+            taken.with_context(|| format!("step {step} fails"))?;
             self.pass(random_in(0..SECOND))?;
         }
         self.note("the operator resumes and redrives all links");
@@ -25,7 +26,7 @@ impl Driver {
 
     fn build(&mut self) -> anyhow::Result<()> {
         self.heal();
-        for topic in 0..=self.links().len() {
+        for topic in 0..self.links().len() {
             self.ask("create a topic", |operator| operator.create_topic(topic))?;
         }
         for link in self.links() {
@@ -34,6 +35,14 @@ impl Driver {
         }
         self.start_publishing();
         self.pass(2 * SECOND)
+    }
+
+    /// Takes a step after which links may repeat records that they have confirmed.
+    fn take_as_fault(&mut self, step: Step) -> anyhow::Result<()> {
+        lock(&self.shared().confirmations).begin_fault(self.now());
+        self.take(step)?;
+        lock(&self.shared().confirmations).end_fault(self.now());
+        Ok(())
     }
 
     fn take(&mut self, Step { action, target }: Step) -> anyhow::Result<()> {
@@ -144,11 +153,23 @@ impl Driver {
 
     fn recreate_reader(&mut self, link: Link) -> anyhow::Result<()> {
         self.read_losses()?;
-        // A group with members can't be deleted.
-        if link.reader() == Reader::Group {
-            self.pause(link)?;
+        match link.reader() {
+            // A group with members can't be deleted.
+            Reader::Group => self.pause(link)?,
+            Reader::Queue => {}
+            Reader::Route => return self.recreate_route(link),
         }
         self.ask("delete the reader", |operator| operator.delete_reader(link))?;
+        self.apply(link)?;
+        self.resume(link)
+    }
+
+    /// The new route has keys of its own, and sends all records again.
+    fn recreate_route(&mut self, link: Link) -> anyhow::Result<()> {
+        self.ask("delete the route", |operator| operator.delete_reader(link))?;
+        let items = self.ledger().offered();
+        lock(&self.shared().service).allow_new_keys(items);
+
         self.apply(link)?;
         self.resume(link)
     }
@@ -158,10 +179,37 @@ impl Driver {
         for node in self.nodes() {
             self.publish_through(node)?;
         }
-        self.drain_into(self.links().len())
+        self.drain_into(self.links().len())?;
+        self.end_open_work()?;
+
+        // Only the topics show what routes have repeated.
+        self.read_topics().map(drop)
+    }
+
+    /// Applies the remedies until no dead letter is left, and all workflows have ended.
+    fn end_open_work(&mut self) -> anyhow::Result<()> {
+        let links = self.links();
+        let deadline = self.simulation.now() + WAIT_NANOS_MAX;
+        loop {
+            let open = self.ask("list the open work", |operator| operator.open_work(links.clone()))?;
+            if open.is_empty() {
+                return Ok(());
+            }
+
+            ensure!(self.simulation.now() < deadline, "the remedies don't end all work: {}", open.join(", "));
+            self.redrive_and_wait(&links)?;
+        }
+    }
+
+    fn redrive_and_wait(&mut self, links: &[Link]) -> anyhow::Result<()> {
+        for link in links {
+            self.ask("redrive", |operator| operator.redrive(*link))?;
+        }
+        self.pass(2 * SECOND)
     }
 
     /// Stops publishing. Resumes and redrives the links before `topic` until all items have reached it.
+    /// The service counts as the topic after the last.
     pub(super) fn drain_into(&mut self, topic: usize) -> anyhow::Result<()> {
         self.publishers.clear();
         let links = self.links();
@@ -176,11 +224,10 @@ impl Driver {
 
         let deadline = self.simulation.now() + WAIT_NANOS_MAX;
         loop {
-            let items = self.ask("read the topic", |operator| operator.scan(topic))?.items;
             let missing = if topic == links.len() {
-                self.ledger().set_delivered(items);
                 self.ledger().missing()
             } else {
+                self.ask("read the topic", |operator| operator.scan(topic))?;
                 self.ledger().missing_before(topic)
             };
             if missing.is_empty() {
@@ -189,10 +236,7 @@ impl Driver {
 
             let numbers: Vec<_> = missing.iter().map(|item| item.number).collect();
             ensure!(self.simulation.now() < deadline, "accepted items {numbers:?} are missing, and nobody was told");
-            for link in &links[..topic] {
-                self.ask("redrive", |operator| operator.redrive(*link))?;
-            }
-            self.pass(2 * SECOND)?;
+            self.redrive_and_wait(&links[..topic])?;
         }
     }
 }

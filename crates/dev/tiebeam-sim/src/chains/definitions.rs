@@ -1,0 +1,86 @@
+//! The definitions of links. The states `Approve` and `Deliver` are HTTP tasks, which [`super::tasks`] answers.
+
+use serde_json::{Value, json};
+use tiebeam_workflow::{AWS_ARN_PREFIX, HTTP_INVOKE};
+
+use super::link::{Link, LinkKind};
+
+/// The signal that brings an instance its item.
+pub(super) const SIGNAL: &str = "item";
+
+/// The activity that the worker on the edge serves.
+pub(super) const ACTIVITY: &str = "pack";
+
+/// The children of a family.
+const APPROVAL: &str = "approval";
+const DELIVERY: &str = "delivery";
+
+/// Returns the names and the texts of a link's definitions, children first.
+pub(super) fn of_link(link: Link) -> Vec<(String, Value)> {
+    let own = |definition| (link.name(), definition);
+    match link.kind {
+        LinkKind::Definition => vec![own(signalled())],
+        LinkKind::Task => vec![own(single("Deliver", http_task()))],
+        LinkKind::Family => {
+            let approval = single("Approve", http_task());
+            vec![(APPROVAL.to_owned(), approval), (DELIVERY.to_owned(), delivery()), own(parent())]
+        }
+        LinkKind::Activity => vec![own(single("Pack", activity(link)))],
+        _ => Vec::new(),
+    }
+}
+
+fn signalled() -> Value {
+    json!({"StartAt": "Approve", "States": {
+        "Approve": {"Type": "Task", "Resource": HTTP_INVOKE, "Next": "Receive"},
+        "Receive": {"Type": "Task", "Resource": format!("signal:{SIGNAL}"), "Next": "Deliver"},
+        "Deliver": {"Type": "Task", "Resource": HTTP_INVOKE, "End": true},
+    }})
+}
+
+fn parent() -> Value {
+    let mut deliver = child(DELIVERY);
+    deliver["Parameters"]["Name.$"] = json!("$.child_name");
+
+    let branches = [single("StartApproval", child(APPROVAL)), single("StartDelivery", deliver)];
+    single("Children", json!({"Type": "Parallel", "Branches": branches}))
+}
+
+/// It outlasts the approval, so the parent cancels it whenever the approval fails.
+fn delivery() -> Value {
+    json!({"StartAt": "Deliver", "States": {
+        "Deliver": {"Type": "Task", "Resource": HTTP_INVOKE, "Next": "Rest"},
+        "Rest": {"Type": "Wait", "Seconds": 1, "End": true},
+    }})
+}
+
+fn child(name: &str) -> Value {
+    json!({
+        "Type": "Task",
+        "Resource": "arn:aws:states:::states:startExecution.sync:2",
+        "Parameters": {"StateMachineArn": format!("{AWS_ARN_PREFIX}stateMachine:{name}"), "Input.$": "$"},
+    })
+}
+
+fn activity(link: Link) -> Value {
+    let mut task = json!({
+        "Type": "Task",
+        "Resource": format!("{AWS_ARN_PREFIX}activity:{ACTIVITY}"),
+        "Parameters": {"input.$": "$", "key.$": "$$.Execution.Id"},
+    });
+    // Only a timeout ends the task of a dead worker. But it would also cover up a task that the cluster has stranded.
+    if link.may_lose_worker {
+        task["TimeoutSeconds"] = json!(15);
+    }
+    task
+}
+
+fn http_task() -> Value {
+    json!({"Type": "Task", "Resource": HTTP_INVOKE})
+}
+
+/// Returns a definition or a branch with one state.
+fn single(name: &str, mut state: Value) -> Value {
+    state["End"] = json!(true);
+    json!({"StartAt": name, "States": {name: state}})
+}
