@@ -29,6 +29,7 @@ MUTATIONS = [
     ("segment-without-sync", "the log is purged before its records are on the disk in segments", "tiebeam-topics", "power_loss_at_every_moment_of_a_migration_keeps_the_records"),
     ("snapshot-without-segments", "a replica continues from a snapshot without its records", "tiebeam-topics", "lagging_replica_copies_the_segments_at_its_rate_before_it_continues"),
     ("commit-without-state", "a consumer's offset is committed without its state", "tiebeam-topics", "each_record_counts_once_though_two_consumers_run"),
+    ("forget-done-records", "records that are done behind a waiting one come again after an orderly stop", "tiebeam-cli", "records_behind_a_waiting_one_are_not_handled_again_after_a_stop"),
     ("ignore-open-transactions", "read_committed gets records of open transactions", "tiebeam-cli", "transactions_have_no_anomaly_while_a_broker_is_killed"),
     ("tear-transaction", "one partition of a committed transaction is aborted", "tiebeam-cli", "transactions_have_no_anomaly_while_a_broker_is_killed"),
     ("commit-aborted-offsets", "the offsets of an aborted transaction are committed", "tiebeam-cli", "transactions_have_no_anomaly_while_a_broker_is_killed"),

@@ -2,6 +2,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
 use tiebeam_admin::Operations;
 use tiebeam_dashboard::Pages;
 use tiebeam_declared::{Kind, Providers};
@@ -15,6 +16,7 @@ use tiebeam_subsystem::{Branch, Check, Context, Subsystem, Tree, task};
 use tiebeam_topics::Topics;
 use tiebeam_wire::Role;
 use tiebeam_workflow::Workflows;
+use tokio::sync::watch;
 
 use crate::activity::Activities;
 use crate::routes::Routes;
@@ -40,7 +42,7 @@ impl Router {
         let activities = Activities::new(workflow_code);
         activities.serve_on(&context.cluster);
         let targets = Targets { topics, workflows, actors, gateway, models, http, settings };
-        Self(Runner { context: context.clone(), targets, activities })
+        Self(Runner { context: context.clone(), targets, activities, stop: watch::Sender::new(false) })
     }
 }
 
@@ -56,6 +58,11 @@ impl Subsystem for Router {
             let runner = self.0.clone();
             tree.branch(Branch::Messaging).child(task("routes", move || runner.clone().run()));
         }
+    }
+
+    /// The targets of routes stop before the routes' own branch of the tree, so the routes can't wait for its stop.
+    fn finish_answers(&self) -> BoxFuture<'_, ()> {
+        Box::pin(self.0.drain())
     }
 
     fn checks(&self) -> Vec<Check> {

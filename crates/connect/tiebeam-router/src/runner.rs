@@ -20,6 +20,7 @@ use tiebeam_topics::group::{
     OutageError, PermanentError,
 };
 use tiebeam_world::error_chain;
+use tokio::sync::watch;
 use tracing::Instrument as _;
 
 use crate::activity::{Activities, Activity};
@@ -45,6 +46,8 @@ pub(crate) struct Runner {
     pub(crate) context: Context,
     pub(crate) targets: Targets,
     pub(crate) activities: Activities,
+    /// Is set when the node stops, and is closed when all routes have stopped.
+    pub(crate) stop: watch::Sender<bool>,
 }
 
 /// Runs one version of a route, and completes when it and all former versions have stopped.
@@ -72,16 +75,18 @@ enum Wait {
 }
 
 impl Runner {
-    /// Starts and stops routes as their keys change. Never returns.
+    /// Starts and stops routes as their keys change, until the node stops.
     ///
     /// A new version starts when the former one has finished its records and has left the group.
     pub(crate) async fn run(self) {
         let mut current: BTreeMap<String, Started> = BTreeMap::new();
         let mut running = FuturesUnordered::new();
         let mut changes = read_after_change(self.context.clone(), Wait::FirstRoute);
+        let mut stop = self.stop.subscribe();
         loop {
             let (listing, wait) = tokio::select! {
                 biased;
+                _ = stop.wait_for(|is_stopped| *is_stopped) => break,
                 changed = &mut changes => changed,
                 Some(()) = running.next() => continue,
             };
@@ -109,6 +114,18 @@ impl Runner {
             for name in former.keys() {
                 tracing::debug!(route = name, "route was deleted, stopping it");
             }
+        }
+
+        tracing::debug!(routes = current.len(), "node stops, so its routes finish their records");
+        drop(current);
+        running.count().await;
+    }
+
+    /// Stops all routes, and waits a limited time until they have finished and committed their records in progress.
+    pub(crate) async fn drain(&self) {
+        self.stop.send_replace(true);
+        if tiebeam_world::timeout(DRAIN_TIMEOUT + TIMEOUT_MARGIN, self.stop.closed()).await.is_err() {
+            tracing::warn!("routes haven't stopped in time, so their last records may be sent again");
         }
     }
 

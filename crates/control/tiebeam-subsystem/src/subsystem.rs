@@ -31,8 +31,8 @@ pub trait Subsystem: Send + Sync + 'static {
     /// Adds everything that runs in the background to `tree`.
     fn supervise(&mut self, tree: &Tree);
 
-    /// Makes the subsystem's own listener take no further request, and waits a limited time until it has sent its answers.
-    /// The node calls this before it stops the tree. Default: it has no listener.
+    /// Makes the subsystem begin no further request, neither of its own listener nor to others, and waits a limited time
+    /// for the answers. The node calls this before it stops the tree. Default: it has no such requests.
     fn finish_answers(&self) -> BoxFuture<'_, ()> {
         async {}.boxed()
     }

@@ -76,6 +76,7 @@ mod topics_losses;
 mod topics_queues;
 mod topics_transactions;
 mod topics_trouble;
+mod topics_waiting;
 mod tour;
 mod traces;
 mod verbs;

@@ -2,6 +2,7 @@
 
 use tiebeam_api::{ConsumerStatus, PartitionStatus};
 use tiebeam_metrics::Scrape;
+use tiebeam_topics::partition::Partition;
 
 use crate::hosted_partition::HostedPartition;
 
@@ -20,7 +21,8 @@ pub(crate) fn describe(partition: &HostedPartition) -> PartitionStatus {
 }
 
 pub(crate) fn measure(led: impl Iterator<Item = HostedPartition>, scrape: &mut Scrape) {
-    let statuses: Vec<_> = led.map(|partition| describe(&partition)).collect();
+    let led: Vec<_> = led.collect();
+    let statuses: Vec<_> = led.iter().map(describe).collect();
     let labels = |status: &PartitionStatus| [status.topic.clone(), status.partition.to_string()];
 
     let rows = statuses.iter().map(|status| (labels(status), status.end_offset));
@@ -31,12 +33,14 @@ pub(crate) fn measure(led: impl Iterator<Item = HostedPartition>, scrape: &mut S
     scrape.gauges("tiebeam_topics_duplicate_batches", help, ["topic", "partition"], rows);
 
     let mut rows = Vec::new();
-    for status in &statuses {
-        for consumer in &status.consumers {
+    for (hosted, status) in led.iter().zip(&statuses) {
+        let open = hosted.group.read(Partition::lags_with_done_records);
+        for ConsumerStatus { name, offset } in &status.consumers {
             let [topic, partition] = labels(status);
-            rows.push(([topic, partition, consumer.name.clone()], status.end_offset.saturating_sub(consumer.offset)));
+            let lag = open.get(name).copied().unwrap_or(status.end_offset.saturating_sub(*offset));
+            rows.push(([topic, partition, name.clone()], lag));
         }
     }
-    let help = "Records after the offset that the consumer has committed.";
+    let help = "Records after the consumer's offset that it hasn't finished.";
     scrape.gauges("tiebeam_topics_lag_records", help, ["topic", "partition", "consumer"], rows);
 }

@@ -1,6 +1,7 @@
 //! Publishes to and reads from topics by name.
 
 mod cursor;
+mod done_records;
 mod groups;
 mod losses;
 mod members;

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! coordinator: which partitions are this member's
-//!   └─ worker per partition: fetch ─▶ window ─▶ handler ─▶ commit the offset to the partition's own log
+//!   └─ worker per partition: fetch ─▶ window ─▶ handler ─▶ commit to the partition's own log
 //!                                       ▲          │ failed
 //!                                       └─ retry ◀─┴─▶ attempts are used up: dead-letter topic
 //! ```
@@ -10,7 +10,7 @@
 //! # Contract
 //!
 //! - Each record is handled at least once by each group. It is delivered again if its member dies, or loses the
-//!   partition, before the offset is committed.
+//!   partition, before the record is committed. A commit includes the records that are done behind a waiting one.
 //! - Records with equal keys are handled in order, retries included. Records without a key have no order among
 //!   themselves once [`ConsumeOptions::concurrency`] is more than 1, or one of them failed.
 //! - A record that fails waits for its retry while others go on; then it goes to the dead-letter topic of the group.
@@ -23,6 +23,7 @@
 
 mod attempt;
 mod breaker;
+mod committer;
 mod context;
 mod coordinator;
 pub(crate) mod dead_letter;
@@ -33,10 +34,12 @@ mod letters;
 mod member;
 mod options;
 mod permanent_error;
+mod progress;
 mod redrive;
 mod source;
 mod window;
 mod worker;
+mod worker_error;
 
 use std::future::Future;
 use std::sync::Arc;

@@ -54,6 +54,7 @@ pub mod loss;
 #[doc(hidden)]
 pub mod names;
 mod offset;
+mod offset_ranges;
 pub mod partition;
 mod partitioner;
 pub mod producer;

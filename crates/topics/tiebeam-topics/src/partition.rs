@@ -21,6 +21,7 @@
 //! | marker | it is appended, and its transaction ends: pending offsets are committed, or the range is noted as aborted |
 //! | commit of a consumer that read from its offset | its offset and its state change together |
 //! | commit of a consumer that read from elsewhere | conflict, with the offset; nothing changes |
+//! | commit with done records | as a commit, and the records are noted as finished though an earlier one is open |
 //! | idle commit of a consumer that has read all records | it is marked as idle, and its state changes |
 //! | trim | records before an offset are deleted, in whole chunks of the index |
 //! | arrival | records before an offset age from the given time at the latest |
@@ -47,6 +48,7 @@ mod backup;
 mod command;
 mod compaction_point;
 mod consumers;
+mod done_records;
 mod epochs;
 mod error;
 mod full;
@@ -90,6 +92,7 @@ pub use self::compaction_point::advance_compaction_point;
 use self::consumers::Consumers;
 pub(crate) use self::consumers::SetOffset;
 pub use self::consumers::{CONSUMERS_MAX, ConsumerState, STATE_BYTES_MAX, STATEFUL_CONSUMERS_MAX};
+pub(crate) use self::done_records::{CommitDone, DONE_RANGES_MAX, DoneQuery};
 use self::epochs::CommittedEpochs;
 pub use self::epochs::LeaderEpochs;
 use self::error::InvalidAppend;
@@ -486,6 +489,9 @@ impl StateMachine for Partition {
             let kept = self.start()..self.end();
             return Ok(command::encode(&self.consumers.commit_idle(commit, kept)));
         }
+        if let Some(commit) = CommitDone::decode(command) {
+            return Ok(command::encode(&self.commit_done(commit)));
+        }
         if let Some(change) = LossCommand::decode(command) {
             return Ok(self.apply_loss(change));
         }
@@ -552,6 +558,7 @@ impl StateMachine for Partition {
             Err(_) => self
                 .answer_export(request)
                 .or_else(|| self.queues.answer(request, self.stable_offsets()))
+                .or_else(|| self.answer_done(request))
                 .or_else(|| self.answer_losses(request))
                 .or_else(|| self.answer_producers(request))
                 .unwrap_or_default(),

@@ -140,17 +140,27 @@ impl Topics {
     pub fn groups_in(&self, status: TopicStatus) -> BoxFuture<'_, Result<Vec<GroupStatus>, GroupError>> {
         Box::pin(async move {
             let TopicStatus { topic, partitions } = status;
+            let meta = self.find(&topic).await?;
+
+            let mut answered = Vec::new();
+            let mut lags = Vec::new();
+            for ((number, partition), status) in (0..).zip(&meta.partitions).zip(&partitions) {
+                let Ok(extent) = &status.extent else { continue };
+                answered.push((number, extent));
+                lags.push(self.lags(partition, extent));
+            }
+            let lags = join_all(lags).await;
 
             let mut groups: BTreeMap<String, BTreeMap<u32, GroupOffset>> = BTreeMap::new();
             let mut unread = Vec::new();
-            for (partition, found) in (0..).zip(partitions) {
-                let Ok(Extent { start, end, consumers, .. }) = found.extent else { continue };
+            for ((partition, extent), lags) in answered.into_iter().zip(lags) {
+                let Extent { start, end, .. } = *extent;
                 if start < end {
                     unread.push((partition, GroupOffset { offset: start, end, lag: end.since(start) }));
                 }
-                for (group, offset) in consumers {
-                    let lag = end.since(offset.max(start));
-                    groups.entry(group).or_default().insert(partition, GroupOffset { offset, end, lag });
+                for (group, offset) in &extent.consumers {
+                    let progress = GroupOffset { offset: *offset, end, lag: lags.at(group, *offset) };
+                    groups.entry(group.clone()).or_default().insert(partition, progress);
                 }
             }
 

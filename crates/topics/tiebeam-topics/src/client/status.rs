@@ -33,24 +33,23 @@ pub struct PartitionStatus {
 }
 
 impl Topics {
-    /// Returns the number of records behind the offsets of `consumer`; none if the topic doesn't exist.
+    /// Returns the number of records that `consumer` hasn't finished; none if the topic doesn't exist.
     ///
     /// # Errors
     /// A human-readable message, if the catalog or a partition doesn't answer.
     #[doc(hidden)]
     pub async fn backlog(&self, topic: &str, consumer: &str) -> Result<Option<u64>, String> {
-        let status = match self.status(topic).await {
+        let meta = match self.find(topic).await {
             Err(TopicError::NotFound(_)) => return Ok(None),
-            status => status.map_err(|error| tiebeam_world::error_chain(&error))?,
+            meta => meta.map_err(|error| tiebeam_world::error_chain(&error))?,
         };
-        let mut records = 0;
-        for (number, partition) in status.partitions.into_iter().enumerate() {
+        let lags = meta.partitions.iter().enumerate().map(|(number, partition)| async move {
             let unavailable = |reason| format!("partition {number} of {topic} doesn't answer: {reason}");
-            let Extent { start, end, consumers, .. } = partition.extent.map_err(unavailable)?;
-            let offset = consumers.into_iter().find_map(|(name, offset)| (name == consumer).then_some(offset));
-            records += end.since(offset.unwrap_or_default().max(start));
-        }
-        Ok(Some(records))
+            let extent = self.extent_unless_offline(partition).await.map_err(unavailable)?;
+            Ok::<_, String>(self.lags(partition, &extent).await.of(consumer))
+        });
+        let lags: Vec<_> = lags.collect();
+        join_all(lags).await.into_iter().sum::<Result<u64, _>>().map(Some)
     }
 
     /// Asks the leader of each partition for its status. Takes 5 s at most, and doesn't wait for an offline one.

@@ -115,6 +115,12 @@ impl Context {
             return None;
         }
 
+        if window.progress.is_done(offset) {
+            tracing::debug!(topic = self.topic, group = self.group, %offset, "record failed, but is done meanwhile");
+            window.finish_batch(offset, 0);
+            return None;
+        }
+
         let now = tiebeam_world::now();
         let failure = match self.parking_time(window, offset, &failed) {
             Some(pause) => window.park(offset, now, pause),

@@ -1,5 +1,8 @@
-//! The records of a partition that are read and not committed yet: which may be handled now, which wait, and up to
-//! which offset all are done. It has no clock and no I/O: the caller passes what happened and when.
+//! The records of a partition that are read and not finished yet: which may be handled now, and which wait. It has no
+//! clock and no I/O: the caller passes what happened and when.
+//!
+//! If the records behind a waiting one of their key fill the window, they are *deferred*: the window drops them and all
+//! further ones of that key, and has them read again when the waiting record is finished.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::time::Duration;
@@ -9,14 +12,13 @@ use tiebeam_wire::Instant;
 
 use super::breaker::{FailureNumber, Suspicion, Verdict};
 use super::forward::Batching;
+use super::progress::Progress;
 use crate::Offset;
 use crate::batch::Record;
+use crate::offset_ranges::OffsetRanges;
 
 /// The number of unfinished records at which no more are read.
 const RECORDS_MAX: usize = 10_000;
-
-/// The most records that are read beyond the first unfinished one. They all come again after a restart.
-const UNCOMMITTED_MAX: u64 = 100_000;
 
 /// The size of unfinished keys and values, in bytes, at which no more records are read.
 const BYTES_MAX: usize = 8 * 1024 * 1024;
@@ -27,11 +29,13 @@ const RECORDS_MIN: usize = 4;
 /// How many parked records are tried after each success. With more than one, their rate grows after an outage.
 const UNPARKED_PER_SUCCESS: usize = 2;
 
-/// Records between the first unfinished one and the next one to read.
+/// The shortest pause before a retry for which records are deferred. Reading them twice costs more than a shorter one.
+const DEFERRING_PAUSE_MIN: Duration = Duration::from_secs(1);
+
+/// The unfinished records that are in memory.
 #[derive(Debug)]
 pub(super) struct Window {
-    /// The offset after the last record that was added.
-    end: Offset,
+    pub(super) progress: Progress,
     unfinished: BTreeMap<Offset, Unfinished>,
     /// Records that may be handled now.
     ready: BTreeSet<Offset>,
@@ -50,21 +54,33 @@ pub(super) struct Window {
     /// Until this time, records that have never failed come first.
     retries_wait_until: Instant,
     batching: Batching,
-    /// Unfinished records of each key in order. Only the first may be handled.
-    by_key: HashMap<Option<Bytes>, VecDeque<Offset>>,
+    by_key: HashMap<Option<Bytes>, KeyQueue>,
+    /// Records that have had to wait for long, and whose keys aren't deferred yet.
+    blocking: BTreeSet<Offset>,
     /// The size of the keys and values of unfinished records.
     bytes: usize,
     /// The records that were parked since the last attempt that was no probe.
     failed_probes: u32,
-    /// The offset after the last follower of the batch in progress.
-    batch_end: Option<Offset>,
+    /// The followers of the batch in progress.
+    followers: Vec<Offset>,
     /// Records before this offset were in a batch that failed, so they are handled alone.
     alone_before: Offset,
+}
+
+/// The unfinished records of one key.
+#[derive(Debug, Default)]
+struct KeyQueue {
+    /// The first of them, in order. Only the very first may be handled.
+    held: VecDeque<Offset>,
+    /// The offset from which on they are deferred.
+    deferred_from: Option<Offset>,
 }
 
 #[derive(Debug)]
 struct Unfinished {
     record: Record,
+    /// Whether an attempt, or the publication of its dead letter, is under way.
+    is_running: bool,
     /// Attempts that were begun.
     attempts: u32,
     first_failure: Option<FailureNumber>,
@@ -98,7 +114,7 @@ pub(super) enum Failure {
 impl Window {
     pub(super) fn new(start: Offset, batching: Batching) -> Self {
         Self {
-            end: start,
+            progress: Progress::new(start),
             unfinished: BTreeMap::new(),
             ready: BTreeSet::new(),
             delayed: BTreeSet::new(),
@@ -110,58 +126,94 @@ impl Window {
             retries_wait_until: Instant::default(),
             batching,
             by_key: HashMap::new(),
+            blocking: BTreeSet::new(),
             bytes: 0,
             failed_probes: 0,
-            batch_end: None,
+            followers: Vec::new(),
             alone_before: start,
         }
     }
 
-    /// The offset that is read next.
-    pub(super) const fn end(&self) -> Offset {
-        self.end
-    }
-
-    /// The offset before which all records are done.
-    pub(super) fn first_unfinished(&self) -> Offset {
-        self.unfinished.first_key_value().map_or(self.end, |(offset, _)| *offset)
+    pub(super) fn is_empty(&self) -> bool {
+        self.unfinished.is_empty()
     }
 
     /// Returns whether more records may be read.
     pub(super) fn has_room(&self) -> bool {
-        let records = self.unfinished.len();
-        let fits = records < RECORDS_MIN || records < RECORDS_MAX && self.bytes < BYTES_MAX;
-        fits && self.end.since(self.first_unfinished()) < UNCOMMITTED_MAX
+        !self.is_full() && self.progress.has_room()
     }
 
-    /// Adds the next record. Offsets only grow; gaps are deleted records.
+    fn is_full(&self) -> bool {
+        let records = self.unfinished.len();
+        records >= RECORDS_MAX || records >= RECORDS_MIN && self.bytes >= BYTES_MAX
+    }
+
+    /// Defers the records behind waiting ones, if the window is full and has none to handle. Returns their number.
+    pub(super) fn make_room(&mut self) -> usize {
+        if !self.is_full() || !self.ready.is_empty() || !self.followers.is_empty() {
+            return 0;
+        }
+
+        let records = self.unfinished.len();
+        for waiting in std::mem::take(&mut self.blocking) {
+            let Some(queue) = self.by_key.get_mut(&self.unfinished[&waiting].record.key) else { continue };
+            queue.deferred_from = Some(waiting.advance(1));
+            for offset in queue.held.split_off(1) {
+                self.bytes -= self.unfinished.remove(&offset).map_or(0, |deferred| size(&deferred.record));
+            }
+        }
+        records - self.unfinished.len()
+    }
+
+    /// Adds the record that follows [`Progress::next_read`], unless it is done, present or deferred.
     pub(super) fn add(&mut self, record: Record) {
         let offset = record.offset;
-        assert!(offset >= self.end, "record {offset} was added before {}", self.end);
-        self.end = offset.advance(1);
-        self.bytes += size(&record);
+        self.progress.pass(offset);
+        if self.progress.is_done(offset) || self.unfinished.contains_key(&offset) {
+            return;
+        }
 
         let is_first = match &record.key {
             None if self.batching == Batching::Single => true,
             key => {
                 let queue = self.by_key.entry(key.clone()).or_default();
-                queue.push_back(offset);
-                queue.len() == 1
+                if queue.deferred_from.is_some() {
+                    return;
+                }
+                queue.held.push_back(offset);
+                queue.held.len() == 1
             }
         };
         if is_first {
             self.ready.insert(offset);
         }
 
-        self.unfinished.insert(
-            offset,
-            Unfinished { record, attempts: 0, first_failure: None, isolated_failure: None, was_parked: false },
-        );
+        self.bytes += size(&record);
+        let unfinished = Unfinished {
+            record,
+            is_running: false,
+            attempts: 0,
+            first_failure: None,
+            isolated_failure: None,
+            was_parked: false,
+        };
+        self.unfinished.insert(offset, unfinished);
     }
 
-    /// Counts the records before `offset` that were not added as done.
-    pub(super) fn skip_to(&mut self, offset: Offset) {
-        self.end = self.end.max(offset);
+    /// Drops the records that the partition knows to be done. One that is running stays until its attempt has ended.
+    pub(super) fn add_committed(&mut self, done: &OffsetRanges) {
+        if done.is_empty() {
+            return;
+        }
+        self.progress.add_committed(done);
+
+        let resting = self.unfinished.iter().filter(|(offset, record)| !record.is_running && done.contains(**offset));
+        let dropped: BTreeSet<Offset> = resting.map(|(offset, _)| *offset).collect();
+        self.delayed.retain(|(_, offset)| !dropped.contains(offset));
+        self.parked.retain(|offset| !dropped.contains(offset));
+        for offset in dropped {
+            self.finish(offset);
+        }
     }
 
     /// Returns whether a record may be handled at `now`.
@@ -214,29 +266,27 @@ impl Window {
         self.ready.remove(&offset);
         let next = self.unfinished.get_mut(&offset).expect("a ready record is unfinished");
         next.attempts += 1;
+        next.is_running = true;
         (next.record.clone(), next.attempts)
     }
 
     /// Returns up to `count` records that may be handled in order behind `first`, whose attempt has just begun. No
     /// other attempt may begin until the batch has ended.
     pub(super) fn begin_batch(&mut self, first: Offset, count: usize) -> Vec<Record> {
-        if count == 0 || first < self.alone_before || first != self.first_unfinished() {
+        if count == 0 || first < self.alone_before || self.unfinished.keys().next() != Some(&first) {
             return Vec::new();
         }
         let followers =
             self.unfinished.values().skip(1).take(count).take_while(|next| next.attempts == 0 && !next.was_parked);
         let followers: Vec<_> = followers.map(|next| next.record.clone()).collect();
-        self.batch_end = followers.last().map(|last| last.offset.advance(1));
+        self.followers = followers.iter().map(|follower| follower.offset).collect();
         followers
     }
 
     /// Marks `first` and this many of its followers as done.
     pub(super) fn finish_batch(&mut self, first: Offset, followers: usize) {
-        self.batch_end = None;
         self.finish(first);
-        for _ in 0..followers {
-            let follower = self.first_unfinished();
-            self.ready.remove(&follower);
+        for follower in std::mem::take(&mut self.followers).into_iter().take(followers) {
             self.finish(follower);
         }
     }
@@ -244,9 +294,11 @@ impl Window {
     /// Lets the records of a failed batch be handled alone, since any of them may be the cause. Returns false if the
     /// attempt had no followers.
     pub(super) fn split_batch(&mut self, first: Offset) -> bool {
-        let Some(end) = self.batch_end.take() else { return false };
-        self.alone_before = end;
-        self.in_progress(first).attempts -= 1;
+        let Some(last) = std::mem::take(&mut self.followers).pop() else { return false };
+        self.alone_before = last.advance(1);
+        let record = self.in_progress(first);
+        record.attempts -= 1;
+        record.is_running = false;
         self.ready.insert(first);
         true
     }
@@ -256,7 +308,9 @@ impl Window {
     pub(super) fn park(&mut self, offset: Offset, now: Instant, pause: Duration) -> Failure {
         let record = self.in_progress(offset);
         record.attempts -= 1;
+        record.is_running = false;
         record.was_parked = true;
+        self.blocking.insert(offset);
         self.parked.push_back(offset);
         self.unpark_at = now + pause;
         self.unpark_pause = pause;
@@ -313,33 +367,42 @@ impl Window {
         self.delayed.first().map(|(due, _)| *due).into_iter().chain(parked).min()
     }
 
-    /// Marks a record as done, and makes the next one of its key ready.
+    /// Marks a record as done, and makes the next one of its key ready, or has it read again.
     pub(super) fn finish(&mut self, offset: Offset) {
+        self.progress.finish(offset..offset.advance(1));
         let Some(Unfinished { record, .. }) = self.unfinished.remove(&offset) else { return };
         self.bytes -= size(&record);
-        let key = record.key;
-        let Some(queue) = self.by_key.get_mut(&key) else { return };
-        queue.pop_front();
-        match queue.front() {
-            Some(next) => {
-                self.ready.insert(*next);
-            }
-            None => {
-                self.by_key.remove(&key);
-            }
+        self.ready.remove(&offset);
+        self.blocking.remove(&offset);
+
+        let Some(queue) = self.by_key.get_mut(&record.key) else { return };
+        if queue.held.front() != Some(&offset) {
+            queue.held.retain(|held| *held != offset);
+            return;
         }
+
+        queue.held.pop_front();
+        if let Some(next) = queue.held.front() {
+            self.ready.insert(*next);
+            return;
+        }
+        if let Some(deferred_from) = queue.deferred_from {
+            self.progress.rewind(deferred_from);
+        }
+        self.by_key.remove(&record.key);
     }
 
     /// Handles the failure of an attempt at `now`. `retries` are the pauses before each further attempt.
     pub(super) fn fail(&mut self, offset: Offset, now: Instant, retries: &[Duration]) -> Failure {
-        let attempts = self.unfinished.get(&offset).map_or(0, |failed| failed.attempts);
-        match retries.get(attempts.saturating_sub(1) as usize) {
-            None => Failure::Exhausted,
-            Some(pause) => {
-                self.delayed.insert((now + *pause, offset));
-                Failure::Retried(*pause)
-            }
+        let record = self.in_progress(offset);
+        let Some(&pause) = retries.get(record.attempts.saturating_sub(1) as usize) else { return Failure::Exhausted };
+        record.is_running = false;
+
+        self.delayed.insert((now + pause, offset));
+        if pause >= DEFERRING_PAUSE_MIN {
+            self.blocking.insert(offset);
         }
+        Failure::Retried(pause)
     }
 }
 
@@ -386,7 +449,7 @@ mod tests {
         assert_eq!(next(&mut window, 0), None);
         window.finish(at(6));
         window.finish(at(8));
-        assert_eq!((window.first_unfinished(), window.end()), (at(5), at(9)));
+        assert_eq!((window.progress.first_open(), window.progress.next_read()), (at(5), at(9)));
         assert_eq!(window.next_due(), Some(second(1)));
         assert_eq!(next(&mut window, 1), Some((5, 2)));
         assert_eq!(window.fail(at(5), second(1), &RETRIES), Failure::Retried(RETRIES[1]));
@@ -396,7 +459,7 @@ mod tests {
         window.finish(at(5));
         assert_eq!(next(&mut window, 99), Some((7, 1)));
         window.finish(at(7));
-        assert_eq!((window.first_unfinished(), window.end(), window.bytes), (at(9), at(9), 0));
+        assert_eq!((window.progress.first_open(), window.progress.next_read(), window.bytes), (at(9), at(9), 0));
     }
 
     fn without_keys(count: u64, batching: Batching) -> Window {
@@ -438,8 +501,54 @@ mod tests {
         assert_eq!([next(&mut window, 0), next(&mut window, 0)], [Some((0, 1)), Some((1, 1))]);
         window.finish(at(1));
         assert!(window.has_room());
-        window.skip_to(at(UNCOMMITTED_MAX));
-        assert!(!window.has_room());
+    }
+
+    /// Adds the `records` from the window's next offset on, while it has room.
+    fn read(window: &mut Window, records: &[Record]) {
+        window.make_room();
+        while let Some(next) = records.get(window.progress.next_read().get() as usize).filter(|_| window.has_room()) {
+            window.add(next.clone());
+        }
+    }
+
+    #[test]
+    fn waiting_record_holds_up_only_its_key_however_much_of_that_lies_behind_it() {
+        let behind = 20 * RECORDS_MAX as u64;
+        let key = |offset| if offset == behind { "b" } else { "a" };
+        let records: Vec<_> = (0..behind + 2).map(|offset| record(offset, key(offset))).collect();
+        let mut window = Window::new(at(0), Batching::Single);
+        read(&mut window, &records);
+        assert_eq!(next(&mut window, 0), Some((0, 1)));
+        window.park(at(0), second(0), RETRIES[0]);
+
+        read(&mut window, &records);
+        assert_eq!([next(&mut window, 0), next(&mut window, 0)], [Some((behind, 1)), None]);
+        window.finish(at(behind));
+
+        let mut handled = Vec::new();
+        while let Some((offset, _)) = next(&mut window, 1) {
+            handled.push(offset);
+            window.finish(at(offset));
+            read(&mut window, &records);
+            assert!(window.unfinished.len() <= RECORDS_MAX);
+        }
+        assert!(handled.into_iter().eq((0..behind).chain([behind + 1])));
+    }
+
+    #[test]
+    fn records_that_the_partition_knows_to_be_done_are_not_handled() {
+        let mut window = Window::new(at(0), Batching::Single);
+        window.add_committed(&(at(1)..at(2)).into());
+        (0..5).for_each(|offset| window.add(record(offset, "a")));
+        next(&mut window, 0);
+        window.park(at(0), second(0), RETRIES[0]);
+
+        window.add_committed(&vec![at(0)..at(1), at(3)..at(4)].into());
+        for offset in [2, 4] {
+            assert_eq!([next(&mut window, 9), next(&mut window, 9)], [Some((offset, 1)), None]);
+            window.finish(at(offset));
+        }
+        assert_eq!(window.progress.first_open(), at(5));
     }
 
     /// Fails if slow bad records take all the time, or if they pass for an outage once the good ones are through.
@@ -515,12 +624,12 @@ mod tests {
         window.add(record(8, "b"));
         assert_eq!(batch(&mut window, 1), [6, 8]);
         window.finish_batch(at(6), 1);
-        assert_eq!((window.first_unfinished(), window.bytes, next(&mut window, 9)), (at(9), 0, None));
+        assert_eq!((window.progress.first_open(), window.bytes, next(&mut window, 9)), (at(9), 0, None));
     }
 
     proptest! {
         /// Checks with random failures that each record is finished, those of a key in order, and that no unfinished
-        /// record is before the offset that may be committed.
+        /// record is before the offset that may be committed. The records are so large that some are deferred.
         #[test]
         fn all_records_are_finished_in_order_of_their_key(
             keys in proptest::collection::vec(0..4_usize, 1..40),
@@ -528,14 +637,17 @@ mod tests {
         ) {
             const KEYS: [&str; 4] = ["", "a", "b", "c"];
             let mut window = Window::new(Offset::ZERO, Batching::Single);
-            for (offset, key) in (0..).zip(&keys) {
-                window.add(record(offset, KEYS[*key]));
-            }
+            let value = Some(Bytes::from(vec![0; BYTES_MAX / 6]));
+            let large = |(offset, key): (u64, &usize)| Record { value: value.clone(), ..record(offset, KEYS[*key]) };
+            let records: Vec<_> = (0..).zip(&keys).map(large).collect();
             let (mut running, mut finished, mut now) = (Vec::new(), Vec::new(), 0);
             for (succeeds, which) in outcomes.into_iter().chain(std::iter::repeat((true, 0))) {
+                read(&mut window, &records);
                 while let Some((record, _)) = window.next(second(now)) {
+                    prop_assert!(!finished.contains(&record.offset));
                     running.push(record.offset);
                 }
+                read(&mut window, &records);
                 now += 1;
                 if running.is_empty() {
                     if finished.len() == keys.len() {
@@ -549,7 +661,7 @@ mod tests {
                     finished.push(offset);
                 }
                 let unfinished = (0..keys.len() as u64).map(at).find(|offset| !finished.contains(offset));
-                prop_assert_eq!(window.first_unfinished(), unfinished.unwrap_or_else(|| window.end()));
+                prop_assert_eq!(window.progress.first_open(), unfinished.unwrap_or_else(|| window.progress.next_read()));
             }
             for key in 1..4 {
                 let of_key = finished.iter().filter(|offset| keys[offset.get() as usize] == key);

@@ -9,6 +9,7 @@ use tiebeam_world::ClusterClock;
 use super::Partition;
 use super::command::{self, AppendReply, Arrival, Command, IdleCommit, appended_batch};
 use super::consumers::SetOffset;
+use super::done_records::CommitDone;
 use super::error::LimitExceeded;
 use super::full;
 use super::losses::LossCommand;
@@ -30,6 +31,7 @@ pub(super) fn check(partition: &Partition, command: &Bytes, version: ClusterVers
 
     let is_known = appended_batch(command).is_some()
         || command::decode::<Command>(command).is_ok()
+        || (version >= ClusterVersion::V5 && CommitDone::decode(command).is_some())
         || (version >= ClusterVersion::V4 && LossCommand::decode(command).is_some())
         || (version >= ClusterVersion::V3
             && (command.first() == Some(&command::APPEND_ALL)

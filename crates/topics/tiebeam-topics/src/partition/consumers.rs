@@ -11,6 +11,7 @@ use super::command::{CommitReply, IdleCommit};
 use super::error::InvalidProgress;
 use super::name::is_name;
 use crate::Offset;
+use crate::offset_ranges::OffsetRanges;
 
 /// The largest state of a consumer, in bytes; a commit with a larger one is refused.
 pub const STATE_BYTES_MAX: usize = 1024 * 1024;
@@ -71,15 +72,27 @@ impl ConsumerState {
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Consumers(BTreeMap<String, ConsumerState>);
+pub(super) struct Consumers {
+    by_name: BTreeMap<String, ConsumerState>,
+    /// The records that consumers have finished beyond their offsets. No entry is empty.
+    done: BTreeMap<String, OffsetRanges>,
+}
 
 impl Consumers {
     pub(super) fn from_parts(parts: Vec<(String, ConsumerState)>) -> Self {
-        Self(parts.into_iter().collect())
+        Self { by_name: parts.into_iter().collect(), done: BTreeMap::new() }
+    }
+
+    pub(super) fn with_done(self, done: Vec<(String, OffsetRanges)>) -> Self {
+        Self { done: done.into_iter().collect(), ..self }
+    }
+
+    pub(super) const fn done(&self) -> &BTreeMap<String, OffsetRanges> {
+        &self.done
     }
 
     pub(super) fn parts(&self) -> impl ExactSizeIterator<Item = (&String, &ConsumerState)> {
-        self.0.iter()
+        self.by_name.iter()
     }
 
     /// Moves `consumer` to the end of `read` if it is at its start. `read` ends at or before `end`.
@@ -94,8 +107,8 @@ impl Consumers {
             return CommitReply::Invalid { reason };
         }
 
-        let full = self.0.len() >= CONSUMERS_MAX;
-        match self.0.get_mut(&consumer) {
+        let full = self.by_name.len() >= CONSUMERS_MAX;
+        match self.by_name.get_mut(&consumer) {
             Some(current) if current.offset == read.start => *current = next,
             // A repetition, or the commit of another process with the same result. The wanted state is there in both
             // cases.
@@ -107,10 +120,42 @@ impl Consumers {
                 return CommitReply::Invalid { reason };
             }
             None => {
-                self.0.insert(consumer, next);
+                self.by_name.insert(consumer.clone(), next);
             }
         }
+
+        self.forget_done_before(&consumer, read.end);
         CommitReply::Committed
+    }
+
+    /// Checks that `consumer` is at `offset`. One that has never committed is at 0, and is added.
+    pub(super) fn confirm(&mut self, consumer: &str, offset: Offset) -> CommitReply {
+        match self.by_name.get(consumer).map(|current| current.offset) {
+            Some(current) if current == offset => CommitReply::Committed,
+            None if offset == Offset::ZERO => self.set_offset(consumer.to_owned(), None, offset, offset),
+            current => CommitReply::Conflict { offset: current.unwrap_or_default() },
+        }
+    }
+
+    /// Notes that `consumer` has finished the records `added`, and keeps the lowest `ranges_max` of its ranges.
+    pub(super) fn add_done(&mut self, consumer: String, added: &OffsetRanges, ranges_max: usize) {
+        let Some(offset) = self.find(&consumer).map(|current| current.offset) else { return };
+        let mut done = self.done.remove(&consumer).unwrap_or_default();
+        done.extend(added.iter());
+        done.remove_before(offset);
+        done.truncate(ranges_max);
+
+        if !done.is_empty() {
+            self.done.insert(consumer, done);
+        }
+    }
+
+    fn forget_done_before(&mut self, consumer: &str, offset: Offset) {
+        let Some(done) = self.done.get_mut(consumer) else { return };
+        done.remove_before(offset);
+        if done.is_empty() {
+            self.done.remove(consumer);
+        }
     }
 
     /// Marks a consumer as idle if it has read all `kept` records. So the mark always precedes the consumer's next
@@ -120,7 +165,7 @@ impl Consumers {
         if let Some(reason) = self.invalid_state_reason(&consumer, &state) {
             return CommitReply::Invalid { reason };
         }
-        match self.0.get_mut(&consumer) {
+        match self.by_name.get_mut(&consumer) {
             Some(current) if current.offset == offset && offset.max(kept.start) >= kept.end => {
                 *current = ConsumerState { offset, state, from: offset };
                 CommitReply::Committed
@@ -135,12 +180,12 @@ impl Consumers {
         }
         let has_state = |consumer: &ConsumerState| !consumer.state.is_empty();
         let is_one_too_many = !state.is_empty()
-            && !self.0.get(consumer).is_some_and(has_state)
-            && self.0.values().filter(|consumer| has_state(consumer)).count() >= STATEFUL_CONSUMERS_MAX;
+            && !self.by_name.get(consumer).is_some_and(has_state)
+            && self.by_name.values().filter(|consumer| has_state(consumer)).count() >= STATEFUL_CONSUMERS_MAX;
         is_one_too_many.then(|| format!("partition has {STATEFUL_CONSUMERS_MAX} consumers with state, the most it may"))
     }
 
-    /// Moves `consumer` to offset `to` if it is at the expected one.
+    /// Moves `consumer` to offset `to` if it is at the expected one. All records from there on are open again.
     pub(super) fn set_offset(
         &mut self,
         consumer: String,
@@ -156,12 +201,15 @@ impl Consumers {
             return invalid(format!("offset {to} lies beyond the end of the partition, {end}"));
         }
 
-        let current = self.0.get(&consumer);
+        let current = self.by_name.get(&consumer);
         match current.map(|current| current.offset) {
             // A repetition of the same move.
-            Some(offset) if offset == to => return CommitReply::Committed,
+            Some(offset) if offset == to => {
+                self.done.remove(&consumer);
+                return CommitReply::Committed;
+            }
             offset if offset != expected => return CommitReply::Conflict { offset: offset.unwrap_or_default() },
-            None if self.0.len() >= CONSUMERS_MAX => {
+            None if self.by_name.len() >= CONSUMERS_MAX => {
                 return invalid(format!("partition has {CONSUMERS_MAX} consumers, the most it may"));
             }
             _ => {}
@@ -170,7 +218,8 @@ impl Consumers {
             return invalid("consumer keeps state that follows from the records before its offset".to_owned());
         }
 
-        self.0.insert(consumer, ConsumerState { offset: to, state: Bytes::new(), from: to });
+        self.done.remove(&consumer);
+        self.by_name.insert(consumer, ConsumerState { offset: to, state: Bytes::new(), from: to });
         CommitReply::Committed
     }
 
@@ -181,37 +230,41 @@ impl Consumers {
         consumer: ConsumerState,
         end: Offset,
     ) -> Result<(), InvalidProgress> {
-        if self.0.contains_key(&name) {
+        if self.by_name.contains_key(&name) {
             return Ok(());
         }
-        if !is_name(&name) || self.0.len() >= CONSUMERS_MAX || !consumer.fits(end) {
+        if !is_name(&name) || self.by_name.len() >= CONSUMERS_MAX || !consumer.fits(end) {
             return Err(InvalidProgress::Consumer { name, offset: consumer.offset, end });
         }
         if let Some(reason) = self.invalid_state_reason(&name, &consumer.state) {
             return Err(InvalidProgress::Refused { reason });
         }
 
-        self.0.insert(name, consumer);
+        self.by_name.insert(name, consumer);
         Ok(())
     }
 
     pub(super) fn remove(&mut self, consumer: &str) {
-        self.0.remove(consumer);
+        self.by_name.remove(consumer);
+        self.done.remove(consumer);
     }
 
     pub(super) fn find(&self, consumer: &str) -> Option<&ConsumerState> {
-        self.0.get(consumer)
+        self.by_name.get(consumer)
     }
 
     pub(super) fn offsets(&self) -> Vec<(String, Offset)> {
-        self.0.iter().map(|(name, state)| (name.clone(), state.offset)).collect()
+        self.by_name.iter().map(|(name, state)| (name.clone(), state.offset)).collect()
     }
 
     pub(super) fn check(&self, end: Offset) {
-        assert!(self.0.len() <= CONSUMERS_MAX);
-        for (name, current) in &self.0 {
+        assert!(self.by_name.len() <= CONSUMERS_MAX);
+        for (name, current) in &self.by_name {
             assert!(current.from <= current.offset, "{name} came from {} to {}", current.from, current.offset);
             assert!(current.fits(end), "{name} is at offset {}, beyond the end {end}", current.offset);
+        }
+        for (name, done) in &self.done {
+            assert!(self.by_name.contains_key(name) && done.end() <= end, "{name} has finished {done:?}");
         }
     }
 }

@@ -17,6 +17,7 @@ use super::name::is_name;
 use super::queues::QueueState;
 use crate::Offset;
 use crate::loss::{Loss, Reader};
+use crate::offset_ranges::OffsetRanges;
 
 /// Ends the name of the offset up to which a redrive was requested. It is no position of a reader. Applying the log
 /// depends on this text, so it must stay even if redrives change their names.
@@ -112,7 +113,11 @@ impl Partition {
         }
 
         for (reader, position) in readers {
-            let (first, records) = records_within(position..before, gaps);
+            let done = self.consumers.done().get(&reader.name).filter(|_| reader == Reader::group(&reader.name));
+            let (first, records) = match done {
+                Some(done) => open_records_within(position..before, gaps, done.clone()),
+                None => records_within(position..before, gaps),
+            };
             if records > 0 {
                 self.losses.add(&reader, first..before, records);
             }
@@ -138,6 +143,12 @@ fn records_within(offsets: Range<Offset>, gaps: &[Range<Offset>]) -> (Offset, u6
         records = records.saturating_sub(overlap);
     }
     (first, records)
+}
+
+/// As [`records_within`], without the records that are `done`.
+fn open_records_within(offsets: Range<Offset>, gaps: &[Range<Offset>], mut done: OffsetRanges) -> (Offset, u64) {
+    done.extend(gaps.iter().cloned());
+    (done.first_absent(offsets.start), done.count_absent(offsets))
 }
 
 #[cfg(test)]

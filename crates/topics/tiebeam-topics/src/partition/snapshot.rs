@@ -50,6 +50,10 @@ const FORMAT_WITH_LOSSES: u8 = 9;
 /// offset, and then one of the other versions.
 const FORMAT_WITH_COMPACTION_POINT: u8 = 10;
 
+/// The version of a partition whose consumers have finished records beyond their offsets, which takes a command of
+/// cluster version 5: a frame with the number of these consumers, one for each, and then one of the other versions.
+const FORMAT_WITH_DONE_RECORDS: u8 = 11;
+
 #[derive(Serialize, Deserialize)]
 struct Head {
     counters: Counters,
@@ -91,6 +95,7 @@ pub(super) fn write(partition: &Partition) -> Vec<u8> {
     let format = inner_format(index, *deleted_before);
 
     let mut bytes = Vec::new();
+    write_done_records(&mut bytes, consumers);
     if *compaction_point > Offset::ZERO {
         bytes.push(FORMAT_WITH_COMPACTION_POINT);
         put(&mut bytes, compaction_point);
@@ -132,6 +137,15 @@ pub(super) fn write(partition: &Partition) -> Vec<u8> {
     bytes
 }
 
+fn write_done_records(bytes: &mut Vec<u8>, consumers: &Consumers) {
+    let done = consumers.done();
+    if !done.is_empty() {
+        bytes.push(FORMAT_WITH_DONE_RECORDS);
+        put(bytes, &(done.len() as u32));
+        done.iter().for_each(|consumer| put(bytes, &consumer));
+    }
+}
+
 fn write_transactions(bytes: &mut Vec<u8>, producer_states: &ProducerStates, aborted: &AbortedRanges) {
     let ProducerStates { by_id, open, uses } = producer_states;
     if !by_id.is_empty() {
@@ -157,6 +171,14 @@ fn inner_format(index: &Index, deleted_before: Offset) -> u8 {
 }
 
 pub(super) fn read(bytes: &[u8]) -> Result<Partition, DecodeError> {
+    let Some(mut rest) = bytes.strip_prefix(&[FORMAT_WITH_DONE_RECORDS]) else { return read_with_compaction(bytes) };
+    let count = take(&mut rest)?;
+    let done = take_all(&mut rest, count)?;
+    let partition = read_with_compaction(rest)?;
+    Ok(Partition { consumers: partition.consumers.with_done(done), ..partition })
+}
+
+fn read_with_compaction(bytes: &[u8]) -> Result<Partition, DecodeError> {
     let Some(mut rest) = bytes.strip_prefix(&[FORMAT_WITH_COMPACTION_POINT]) else { return read_with_losses(bytes) };
     let compaction_point = take(&mut rest)?;
     Ok(Partition { compaction_point, ..read_with_losses(rest)? })
