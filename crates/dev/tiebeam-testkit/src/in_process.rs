@@ -35,12 +35,12 @@ pub fn load_config(file: &Path) -> Config {
 
 /// Starts a node without applications from a file, which [`load_config`] reads.
 pub async fn start_node(file: &Path) -> Node {
-    Node::start(load_config(file), Vec::new()).await.unwrap()
+    tiebeam_node::start_with_config(load_config(file), Vec::new()).await.unwrap()
 }
 
 /// Starts a node without applications.
 pub async fn start_config(config: &Config) -> Node {
-    Node::start(config.clone(), Vec::new()).await.unwrap()
+    tiebeam_node::start_with_config(config.clone(), Vec::new()).await.unwrap()
 }
 
 /// Starts a cluster of one core, named `one`, whose configuration ends with `sections`. The returned directory has the

@@ -36,7 +36,7 @@ pub struct Nodes {
 /// # Errors
 /// Returns the errors of [`Config::load`] and [`Node::start`].
 pub async fn start(config: &Path, apps: Vec<Arc<dyn Application>>) -> anyhow::Result<Node> {
-    Ok(Node::start(Config::load(config, None)?, apps).await?)
+    Ok(tiebeam_node::start_with_config(Config::load(config, None)?, apps).await?)
 }
 
 /// Runs a node until SIGTERM, and then stops it gracefully.

@@ -42,7 +42,7 @@ impl TestCluster {
         config.apps = apps.iter().map(|app| (app.name().to_owned(), Default::default())).collect();
         let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
         let runtime = NodeRuntime(Some(runtime));
-        let node = runtime.handle().spawn(Node::start(config, apps)).await.unwrap().unwrap();
+        let node = runtime.handle().spawn(tiebeam_node::start_with_config(config, apps)).await.unwrap().unwrap();
         self.nodes.insert(name.to_owned(), RunningNode { runtime, node });
     }
 

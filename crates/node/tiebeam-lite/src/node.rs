@@ -8,7 +8,7 @@ use std::sync::Arc;
 use anyhow::Result;
 use clap::Subcommand;
 use tiebeam_commands::{health, http, rebalance};
-use tiebeam_node::{Application, Program};
+use tiebeam_node::{Application, Node, NodeBuilder};
 
 use crate::{join, start};
 
@@ -68,9 +68,11 @@ fn applications() -> Vec<Arc<dyn Application>> {
 }
 
 fn run_node(config: Option<PathBuf>, exit_with_stdin: bool) -> ExitCode {
-    let mut program = Program::with_config(config).optional_apps(applications());
-    if exit_with_stdin {
-        program = program.stop_with_stdin();
+    let mut node = applications().into_iter().fold(Node::builder(), NodeBuilder::optional_app);
+    if let Some(config) = config {
+        node = node.config_file(config);
     }
-    program.run()
+
+    let arguments: &[&str] = if exit_with_stdin { &["node", "run", "--exit-with-stdin"] } else { &[] };
+    node.args(arguments).run()
 }

@@ -1,6 +1,7 @@
 //! The interface of applications, which add workflows, consumers and services to a node.
 
 use std::error::Error;
+use std::sync::Arc;
 
 use futures::future::BoxFuture;
 #[cfg(feature = "durable")]
@@ -37,7 +38,7 @@ pub trait Application: Send + Sync + 'static {
 
     /// Returns the application's connectors, with which this node runs bridges to other kinds of systems. Default: none.
     #[cfg(feature = "node")]
-    fn connectors(&self) -> Vec<std::sync::Arc<dyn tiebeam_bridge::Connector>> {
+    fn connectors(&self) -> Vec<Arc<dyn tiebeam_bridge::Connector>> {
         Vec::new()
     }
 
@@ -57,6 +58,41 @@ pub trait Application: Send + Sync + 'static {
     fn report(&self, handle: &Handle) -> Option<String> {
         let _ = handle;
         None
+    }
+}
+
+/// Lets a program choose its applications at run time, as `Arc<dyn Application>`.
+impl<A: Application + ?Sized> Application for Arc<A> {
+    fn name(&self) -> &'static str {
+        A::name(self)
+    }
+
+    #[cfg(feature = "durable")]
+    fn workflows(&self, handle: &Handle, registry: &mut Registry) {
+        A::workflows(self, handle, registry);
+    }
+
+    #[cfg(feature = "durable")]
+    fn durable_actors(&self) -> Vec<DurableCode> {
+        A::durable_actors(self)
+    }
+
+    #[cfg(feature = "node")]
+    fn connectors(&self) -> Vec<Arc<dyn tiebeam_bridge::Connector>> {
+        A::connectors(self)
+    }
+
+    #[cfg(feature = "durable")]
+    fn consumers(&self, handle: &Handle) -> Vec<ConsumerSpec> {
+        A::consumers(self, handle)
+    }
+
+    fn start(&self, handle: Handle, settings: toml::Table) -> BoxFuture<'static, Result<(), AppError>> {
+        A::start(self, handle, settings)
+    }
+
+    fn report(&self, handle: &Handle) -> Option<String> {
+        A::report(self, handle)
     }
 }
 

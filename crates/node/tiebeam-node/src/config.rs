@@ -13,6 +13,7 @@ mod features;
 mod known_keys;
 #[cfg(feature = "node")]
 pub(crate) mod listener;
+mod loader;
 mod node_section;
 mod otlp;
 mod read;
@@ -48,6 +49,7 @@ pub use tiebeam_workflow_host::TasksSection;
 pub use self::check::NAME_BYTES_MAX;
 #[cfg(feature = "node")]
 pub(crate) use self::environment::HOSTED_VARIABLE;
+pub(crate) use self::loader::{ConfigLoader, ProgramKeys};
 pub use self::node_section::NodeSection;
 pub use self::otlp::{OtlpHeadersSection, TracesSection};
 pub use self::read::ConfigError;
@@ -58,7 +60,7 @@ pub use crate::subsystems::KafkaSection;
 use crate::tasks::BackgroundSection;
 use crate::telemetry::section::LogSection;
 
-/// All sections of the file.
+/// All sections of the file. Users can't name this type, so it can get new ones.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Config {
@@ -109,7 +111,7 @@ pub struct Config {
     /// `[background]`
     pub background: BackgroundSection,
     /// The settings of the application `NAME` in a program of your own. Each application defines its own keys. An
-    /// application without a section runs only if the program adds it with `Program::app`.
+    /// application without a section runs only if the program adds it with `NodeBuilder::app`.
     pub apps: BTreeMap<String, toml::Table>,
 }
 

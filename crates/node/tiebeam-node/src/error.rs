@@ -1,13 +1,20 @@
+use std::path::PathBuf;
+
 use tiebeam_actor::{ChildError, ExitReason};
 use tiebeam_net::Identity;
 use tiebeam_subsystem::ReplicaError;
 
+use crate::config::ConfigError;
 use crate::data_dir::DataDirError;
+use crate::local::LocalError;
 
 /// Why a running node can't apply all of a new configuration.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ReloadError {
+    /// The configuration can't be read, or is wrong.
+    #[error(transparent)]
+    Config(#[from] ConfigError),
     /// The files can't be read, or belong to another node.
     #[error("certificate can't be used")]
     Certificate(#[from] StartError),
@@ -47,6 +54,35 @@ pub enum ReloadError {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum StartError {
+    /// The configuration can't be read, or is wrong.
+    #[error(transparent)]
+    Config(#[from] ConfigError),
+    /// The certificates or the configuration of a node that makes its own can't be written.
+    #[error(transparent)]
+    Local(#[from] LocalError),
+    /// There is no node to join in the directory.
+    #[error("directory {} holds no node to join", dir.display())]
+    #[non_exhaustive]
+    NoNode {
+        /// The directory that was given to `join`.
+        dir: PathBuf,
+    },
+    /// The node that was to be joined doesn't run, or doesn't answer.
+    #[error("the node in {} can't be reached; hint: start the program that runs it", dir.display())]
+    #[non_exhaustive]
+    Unreachable {
+        /// The directory that was given to `join`.
+        dir: PathBuf,
+    },
+    /// As many nodes as possible have joined.
+    #[error("{limit} nodes have already joined the node in {}, which is the limit", dir.display())]
+    #[non_exhaustive]
+    TooMany {
+        /// The directory that was given to `join`.
+        dir: PathBuf,
+        /// How many nodes can join.
+        limit: usize,
+    },
     /// Two applications have durable actors of this kind.
     #[error("two applications have durable actors of the kind {0}; hint: #[durable(kind = \"other\")]")]
     DuplicateKind(&'static str),
@@ -86,7 +122,7 @@ pub enum StartError {
     #[error("authority in {} can't be used", path.display())]
     Authority {
         /// The directory of the authority.
-        path: std::path::PathBuf,
+        path: PathBuf,
         /// Why it can't be used.
         #[doc(hidden)]
         #[source]

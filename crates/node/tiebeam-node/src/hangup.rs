@@ -10,24 +10,8 @@ use crate::error::ReloadError;
 use crate::node::Node;
 
 impl Node {
-    /// Reloads the configuration at each SIGHUP, and applies what a running node can change ([`Node::reload`]), until
-    /// this future is dropped. It logs an error for what can't be used.
-    ///
-    /// ```no_run
-    /// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
-    /// use tiebeam_node::{Config, Node};
-    ///
-    /// let read = || Config::read(Some("node.toml".as_ref()));
-    /// let node = Node::start(read()?, Vec::new()).await?;
-    /// tokio::select! {
-    ///     never = node.reload_on_hangup(read) => match never {},
-    ///     stop = tokio::signal::ctrl_c() => stop?,
-    /// }
-    /// node.stop().await;
-    /// # Ok(())
-    /// # }
-    /// ```
-    pub async fn reload_on_hangup(&self, read: impl Fn() -> Result<Config, ConfigError>) -> Infallible {
+    /// Applies the configuration that `read` returns at each SIGHUP, and logs an error for what can't be used.
+    pub(crate) async fn apply_at_each_hangup(&self, read: impl Fn() -> Result<Config, ConfigError>) -> Infallible {
         // If no handler can be installed, SIGHUP ends the process, as is its default.
         let Ok(mut hangup) = signal(SignalKind::hangup()) else {
             tracing::debug!("no handler for SIGHUP can be installed, so the configuration is never reloaded");
@@ -40,7 +24,7 @@ impl Node {
 
             tracing::debug!("received SIGHUP, reading the configuration again");
             let error: Box<dyn Error> = match read() {
-                Ok(config) => match self.reload(config).await {
+                Ok(config) => match self.apply_config(config).await {
                     Ok(()) => continue,
                     Err(error) => error.into(),
                 },

@@ -1,18 +1,18 @@
 //! Builds a running node from a configuration, under one supervision tree.
 //!
 //! ```text
-//! Node::start: check configuration and certificate ─▶ claim the directory ─▶ open storage ─▶ join the cluster
+//! start: check configuration and certificate ─▶ claim the directory ─▶ open storage ─▶ join the cluster
 //!     ─▶ open the replicas of the subsystems ─▶ start the tree
 //! ```
 //!
-//! Certificate, cookies and revocations can change while the node runs: by [`Node::reload`], by
-//! [`Node::reload_on_hangup`], and because the node watches the certificate's files.
+//! Certificate, cookies and revocations can change while the node runs: by [`Node::reload_config`], at
+//! SIGHUP, and because the node watches the certificate's files.
 //!
-//! A [`Program`] runs a node with its own [`Application`]s until it is told to stop:
+//! [`Node::builder`] starts a node with a program's own [`Application`]s:
 //!
 //! ```no_run
 //! # let shop = tiebeam_node::WorkflowApp::new("shop", |_, _, input| async { Ok(input) });
-//! tiebeam_node::Program::from_args().app(shop).run();
+//! tiebeam_node::Node::builder().app(shop).run();
 //! ```
 //!
 //! All checks happen before anything runs, so a node never starts partially. Errors are typed, and name the key, file
@@ -30,7 +30,8 @@
 // - `subsystems`: the list of subsystems, with their replicas and children
 // - `admin_backend`, `certificates`, `probes`, `chaos` and others, then `foundation`: what every node runs
 // - `node`: starts and stops all of that
-// - `embedded`, `hangup`, `program`: more ways to start and to reload a node
+// - `embedded`, `launch`, `hangup`, `program`, `builder`: how programs start and reload a node
+// - `deprecated`: how released programs do that
 
 // The code that macros generate in tests names the public crate, which has the same items.
 #[cfg(test)]
@@ -40,12 +41,15 @@ mod absent_metrics;
 mod admin_backend;
 mod app;
 mod ballast;
+mod builder;
 mod certificates;
 mod chaos;
 #[cfg(feature = "durable")]
 mod client;
 mod config;
 pub mod data_dir;
+#[doc(hidden)]
+pub mod deprecated;
 mod discovery;
 mod early_copy;
 mod embedded;
@@ -62,6 +66,7 @@ mod https;
 mod issuer;
 mod join_tokens;
 mod known_cores;
+mod launch;
 pub mod local;
 mod location;
 mod log_files;
@@ -93,6 +98,7 @@ pub mod topics;
 mod workflow_app;
 
 pub use app::{AppError, Application};
+pub use builder::NodeBuilder;
 #[cfg(feature = "durable")]
 pub use client::Client;
 pub use config::{
@@ -104,17 +110,19 @@ pub use config::{BackupSection, KafkaSection, ModelsSection, ServicesSection};
 #[cfg(feature = "durable")]
 pub use config::{TasksSection, TopicsSection};
 pub use data_dir::DataDirError;
-pub use embedded::EmbeddedError;
+#[doc(hidden)]
+#[expect(deprecated, reason = "released programs use them")]
+pub use deprecated::{EmbeddedError, Program};
 pub use error::{ReloadError, StartError};
 pub use founding_files::permit_founding;
 pub use handle::Handle;
 #[doc(hidden)]
 pub use join_tokens::FIRST_ASSIGNED_ID;
-pub use node::Node;
 #[doc(hidden)]
 pub use node::Simulated;
+pub use node::{Node, start_with_config};
 pub use process::disable_huge_pages;
-pub use program::{Program, ProgramError};
+pub use program::ProgramError;
 pub use program_metrics::collect_metrics;
 pub use telemetry::section::{LogFormat, LogSection};
 pub use tiebeam_telemetry::alerts;

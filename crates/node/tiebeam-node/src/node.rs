@@ -22,7 +22,7 @@ pub use self::start::Simulated;
 use crate::admin_backend::AdminBackend;
 use crate::app::Application;
 use crate::certificates;
-use crate::config::Config;
+use crate::config::{Config, ConfigError, ConfigLoader};
 use crate::error::{ReloadError, StartError};
 use crate::foundation::Foundation;
 use crate::handle::Handle;
@@ -32,8 +32,23 @@ use crate::subsystems::Listeners;
 use crate::subsystems::{LifeCycle, OtherCores, SettingsCopy};
 use crate::temporary_dir::TemporaryDir;
 
-/// A running node. Stop it with [`Node::stop`]. If it is only dropped, its supervision tree stops, but its replicas and
-/// connections stay until the runtime ends.
+/// A running member of a cluster. [`Node::builder`] starts one, and its [`Handle`] leads to all that it offers.
+///
+/// ```
+/// # use tiebeam_node as tiebeam;
+/// use tiebeam::Node;
+///
+/// # #[tokio::main]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// let node = Node::builder().in_memory().start().await?;
+/// node.handle().kv().put("greeting", "hello").await?;
+/// node.stop().await;
+/// # Ok(())
+/// # }
+/// ```
+///
+/// End it with [`Node::stop`] or [`Node::serve`]. If it is only dropped, its supervision tree stops, but its replicas
+/// and connections stay until the runtime ends.
 pub struct Node {
     /// Boxed, since it would add kilobytes to each future that holds the node.
     handle: Box<Handle>,
@@ -41,6 +56,8 @@ pub struct Node {
     pub(crate) backend: Arc<AdminBackend>,
     /// The configuration in use.
     config: watch::Sender<Config>,
+    /// Reads the configuration again, if a builder has started the node.
+    pub(crate) loader: Option<Box<ConfigLoader>>,
     tree: CloseOnDrop,
     settings: SettingsCopy,
     life_cycle: LifeCycle,
@@ -70,22 +87,25 @@ impl fmt::Debug for Node {
     }
 }
 
-impl Node {
-    /// Starts a node with `config`, and with those of `apps` for which the configuration has a section.
-    ///
-    /// Returns once the node listens and its own groups are open. Applications start in the background, and are retried
-    /// if they fail. At its first start, a node without `cluster.cores` waits up to 30 s for a seed to answer.
-    /// The only founder of a cluster then listens up to 3 s for members that it may have had before it lost its data.
-    /// A core with damaged data waits up to 30 s for the other cores, and sets that data aside if they have all of it.
-    ///
-    /// # Errors
-    /// Returns [`StartError`] with the cause. Nothing is left running then.
-    // Boxed, as `stop` is: otherwise each program with a node would compile all of it once more.
-    pub fn start(config: Config, apps: Vec<Arc<dyn Application>>) -> BoxFuture<'static, Result<Self, StartError>> {
-        Box::pin(start::on_machine(config, apps, OtherCores::Possible))
-    }
+/// Starts a node with `config`, and with those of `apps` for which the configuration has a section. Programs use
+/// [`Node::builder`] instead.
+///
+/// At its first start, a node without `cluster.cores` waits up to 30 s for a seed to answer. The only founder of a
+/// cluster then listens up to 3 s for members that it may have had before it lost its data. A core with damaged data
+/// waits up to 30 s for the other cores, and sets that data aside if they have all of it.
+///
+/// # Errors
+/// Returns [`StartError`] with the cause. Nothing is left running then.
+// Boxed, as `stop` is: otherwise each program with a node would compile all of it once more.
+pub fn start_with_config(
+    config: Config,
+    apps: Vec<Arc<dyn Application>>,
+) -> BoxFuture<'static, Result<Node, StartError>> {
+    Box::pin(start::on_machine(config, apps, OtherCores::Possible))
+}
 
-    /// As [`Node::start`], but founds a cluster without listening for other cores first.
+impl Node {
+    /// As [`start_with_config`], but founds a cluster without listening for other cores first.
     pub(crate) fn start_embedded(
         config: Config,
         apps: Vec<Arc<dyn Application>>,
@@ -191,13 +211,25 @@ impl Node {
         self.backend.subsystems().replicas.as_ref().map(Replicas::groups)
     }
 
-    /// Applies the certificates, keys, authority, cookies, revocations and access rules of `config`, without closing
-    /// connections. Everything else needs a restart; a warning is logged if it differs.
+    /// Reads the configuration again, and applies its certificates, keys, authority, cookies, revocations and access
+    /// rules, without closing connections. Everything else needs a restart; a warning is logged if it differs.
     ///
     /// # Errors
     /// Returns [`ReloadError`]. If the files of a certificate can't be used, the previous certificate stays in use, and
     /// all the rest is applied. After an invalid cookie or revocation, nothing has changed.
-    pub fn reload(&self, mut config: Config) -> BoxFuture<'_, Result<(), ReloadError>> {
+    pub fn reload_config(&self) -> BoxFuture<'_, Result<(), ReloadError>> {
+        Box::pin(async move { self.apply_config(self.read_config()?).await })
+    }
+
+    /// Reads the configuration from where the builder has. A node that was given its configuration keeps that one.
+    pub(crate) fn read_config(&self) -> Result<Config, ConfigError> {
+        match &self.loader {
+            Some(loader) => loader.load(),
+            None => Ok(self.config.borrow().clone()),
+        }
+    }
+
+    pub(crate) fn apply_config(&self, mut config: Config) -> BoxFuture<'_, Result<(), ReloadError>> {
         Box::pin(async move {
             config.cookies()?;
             let revoked = config.deny_list()?.len();
@@ -242,8 +274,8 @@ impl Node {
 
     /// Stops the node gracefully. It first hands the instances of deployments over to other nodes.
     /// It leaves groups, names, presence and services, and continues to serve for
-    /// [`NodeSection::drain_ms`](crate::config::NodeSection::drain_ms). Then it drains its
-    /// [tasks](crate::tasks), lets its listeners finish their answers, and stops its supervision tree in reverse
+    /// the time `node.drain_ms`. Then it drains its
+    /// [tasks](Handle::tasks), lets its listeners finish their answers, and stops its supervision tree in reverse
     /// order of the start, the replicated groups, and the connections. The other nodes are informed. Afterwards the
     /// ports and the data directory are free, even if handles of the node still exist.
     ///

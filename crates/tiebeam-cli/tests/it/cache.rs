@@ -11,7 +11,7 @@ use crate::EXE;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn caches_are_listed_and_keys_of_any_type_are_invalidated() {
-    let node = Node::in_memory().await.unwrap();
+    let node = Node::builder().in_memory().start().await.unwrap();
     let run = |arguments: &[&str]| {
         let mut command = Command::new(EXE);
         command.arg("cache").args(arguments).env("TIEBEAM_NODE", node.http().to_string());

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use tiebeam_node::Config;
 use tiebeam_node::durable::Tx;
 use tiebeam_node::wire::Role;
-use tiebeam_node::{Config, Node};
 use tiebeam_testkit::{NodeFile, Site, poll_until};
 
 #[derive(Default, Serialize, Deserialize)]
@@ -61,7 +61,9 @@ fn actors_on_an_edge_are_called_shown_and_deleted_through_a_stock_core() {
     let _core = site.start(&core.text());
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let config = site.write(&(edge.text() + "[apps.cart]\n"));
-    let host = runtime.block_on(Node::start(Config::load(&config, []).unwrap(), vec![Arc::new(Cart::APP)])).unwrap();
+    let host = runtime
+        .block_on(tiebeam_node::start_with_config(Config::load(&config, []).unwrap(), vec![Arc::new(Cart::APP)]))
+        .unwrap();
     let expect = |arguments: &[&str], code: i32, text: &str| {
         core.expect(&[&["durable"], arguments].concat(), code, text);
     };
@@ -129,7 +131,7 @@ fn large_integer_keeps_its_digits_in_replies_and_views() {
     let core = site.node(1, Role::Core);
     let config = Config::load(&site.write(&(core.text() + "[apps.wallet]\n")), []).unwrap();
     let runtime = tokio::runtime::Runtime::new().unwrap();
-    let node = runtime.block_on(Node::start(config, vec![Arc::new(Wallet::APP)])).unwrap();
+    let node = runtime.block_on(tiebeam_node::start_with_config(config, vec![Arc::new(Wallet::APP)])).unwrap();
     let quoted = format!("\"{}\"", u128::MAX);
     poll_until(
         || core.tiebeam(&["durable", "call", "wallet", "ada", "fill"]),

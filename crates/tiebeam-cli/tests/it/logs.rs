@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use tiebeam_node::actor::{Actor, Ctx, ExitReason, Handler, MessageTable};
 use tiebeam_node::wire::{NodeId, Role};
 use tiebeam_node::world::spans::{self, TraceContext};
-use tiebeam_node::{AppError, Application, BoxFuture, Handle, Program, telemetry};
+use tiebeam_node::{AppError, Application, BoxFuture, Handle, Node, telemetry};
 use tiebeam_testkit::{NodeFile, Process, Site, TIMEOUT, signal};
 use tracing::Instrument as _;
 use tracing_subscriber::prelude::*;
@@ -91,7 +91,7 @@ fn program(config: std::ffi::OsString) {
         let filter = telemetry::live_filter("info,openraft=off");
         tracing_subscriber::registry().with(filter).with(telemetry::layer()).with(text).init();
     }
-    assert_eq!(Program::with_config(Some(config.into())).app(Shop).run(), ExitCode::SUCCESS);
+    assert_eq!(Node::builder().app(Shop).args(["--config".into(), config]).run(), ExitCode::SUCCESS);
 }
 
 fn start(site: &Site, text: &str, format: &str) -> Process {

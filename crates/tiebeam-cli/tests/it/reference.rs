@@ -93,7 +93,7 @@ async fn http_has_every_route_with_its_methods() {
         Some((path, methods.filter(|method| ["GET", "PUT", "PATCH", "POST", "DELETE"].contains(&&**method)).collect()))
     });
     let mut routes: BTreeMap<String, BTreeSet<String>> = routes.collect();
-    let node = Node::in_memory().await.unwrap();
+    let node = Node::builder().in_memory().start().await.unwrap();
     for (method, path) in node.declared_routes() {
         // OpenAPI doesn't mark a parameter that takes the rest of the path.
         routes.entry(path.replace("{*", "{")).or_default().insert(method);

@@ -48,7 +48,7 @@ async fn delayed_records_enter_their_topic_when_they_are_due_also_after_a_crash(
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn delayed_record_keeps_its_fields_and_is_checked_when_it_is_published() {
-    let node = Node::in_memory().await.unwrap();
+    let node = Node::builder().in_memory().start().await.unwrap();
     let topics = node.handle().topics();
     let refused = topics.publish_delayed("orders", "a", DAY).await;
     assert!(matches!(refused, Err(PublishError::Topic(TopicError::NotFound(name))) if name == "orders"));
@@ -94,7 +94,7 @@ async fn delayed_records_survive_a_failover() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn topic_of_delayed_records_can_only_be_deleted_and_needs_room_for_its_name() {
-    let node = Node::in_memory().await.unwrap();
+    let node = Node::builder().in_memory().start().await.unwrap();
     let topics = node.handle().topics();
     let queues = delay_topic("orders");
     topics.create("orders", 1).await.unwrap();
@@ -116,7 +116,7 @@ async fn topic_of_delayed_records_can_only_be_deleted_and_needs_room_for_its_nam
 /// Fails if a record is acknowledged and then never enters its topic.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn timestamp_of_a_delayed_record_must_be_valid_when_it_is_due() {
-    let node = Node::in_memory().await.unwrap();
+    let node = Node::builder().in_memory().start().await.unwrap();
     let topics = node.handle().topics();
     topics.create("orders", 1).await.unwrap();
     let now_ms = tiebeam_world::wall_clock_ms();
@@ -136,7 +136,7 @@ async fn timestamp_of_a_delayed_record_must_be_valid_when_it_is_due() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn halted_partition_keeps_only_its_own_delayed_records_waiting() {
-    let node = Node::in_memory().await.unwrap();
+    let node = Node::builder().in_memory().start().await.unwrap();
     let topics = node.handle().topics();
     topics.create("orders", 2).await.unwrap();
     let halt = SettingChanges::new().set("retention.bytes", 1 << 20).set("when.full", "halt");

@@ -63,7 +63,7 @@ async fn next<T>(received: &mut Receiver<T>) -> T {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn typed_values_are_json_and_an_undecodable_record_is_a_dead_letter_at_once() {
-    let node = Node::in_memory().await.unwrap();
+    let node = Node::builder().in_memory().start().await.unwrap();
     let topics = node.handle().topics();
     topics.create("points", 1).await.unwrap();
     let points = topics.typed::<(String, f64)>("points");
@@ -92,7 +92,7 @@ async fn typed_values_are_json_and_an_undecodable_record_is_a_dead_letter_at_onc
 /// Fails if an outage uses up attempts, or if a bad record that is always probed first keeps the breaker open.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn open_breaker_pauses_a_group_without_dead_letters() {
-    let node = Node::in_memory().await.unwrap();
+    let node = Node::builder().in_memory().start().await.unwrap();
     let topics = node.handle().topics();
     topics.create("orders", 1).await.unwrap();
     topics.publish_all("orders", (0..20).map(|n| (None, Record::new(n.to_string()))).collect()).await.unwrap();
@@ -181,7 +181,7 @@ async fn dead_letters_are_sent_again_to_their_group_alone() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn group_that_begins_at_the_end_gets_all_records_of_a_topic_that_is_created_again() {
-    let node = Node::in_memory().await.unwrap();
+    let node = Node::builder().in_memory().start().await.unwrap();
     let topics = node.handle().topics();
     topics.create("orders", 1).await.unwrap();
     topics.publish("orders", "before").await.unwrap();
@@ -202,7 +202,7 @@ async fn group_that_begins_at_the_end_gets_all_records_of_a_topic_that_is_create
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn dead_letters_are_sent_again_after_their_topic_was_deleted_during_a_redrive() {
-    let node = Node::in_memory().await.unwrap();
+    let node = Node::builder().in_memory().start().await.unwrap();
     let topics = node.handle().topics();
     topics.create("orders", 1).await.unwrap();
     let (sender, mut calls) = channel(10);
@@ -231,7 +231,7 @@ async fn dead_letters_are_sent_again_after_their_topic_was_deleted_during_a_redr
 /// A record that fails alone looks like an outage, which must make no dead letter however long it lasts.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn breaker_spares_a_record_until_another_succeeds_but_never_after_a_panic() {
-    let node = Node::in_memory().await.unwrap();
+    let node = Node::builder().in_memory().start().await.unwrap();
     let topics = node.handle().topics();
     topics.create("orders", 1).await.unwrap();
     let orders = ["panic", "error", "behind"].map(|value| (None, Record::new(value).with_key("ada")));
@@ -264,7 +264,7 @@ async fn breaker_spares_a_record_until_another_succeeds_but_never_after_a_panic(
 /// Fails if each bad record costs a pause of the breaker.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn good_records_pass_a_run_of_bad_ones() {
-    let node = Node::in_memory().await.unwrap();
+    let node = Node::builder().in_memory().start().await.unwrap();
     let topics = node.handle().topics();
     topics.create("orders", 1).await.unwrap();
     let order = |n: u32| (None, Record::new(if n < 200 { "bad" } else { "good" }).with_key(n.to_string()));
@@ -279,7 +279,7 @@ async fn good_records_pass_a_run_of_bad_ones() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn letter_ages_from_its_own_time_and_comes_back_whole_without_its_topic() {
-    let node = Node::in_memory().await.unwrap();
+    let node = Node::builder().in_memory().start().await.unwrap();
     let topics = node.handle().topics();
     let mut record = Record { timestamp_ms: 1_000, ..Record::new("old") };
     for number in 0..256 {
@@ -304,7 +304,7 @@ async fn letter_ages_from_its_own_time_and_comes_back_whole_without_its_topic() 
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn dead_letters_that_fail_again_do_not_open_the_breaker() {
-    let node = Node::in_memory().await.unwrap();
+    let node = Node::builder().in_memory().start().await.unwrap();
     let topics = node.handle().topics();
     topics.create("orders", 1).await.unwrap();
     topics.publish_all("orders", vec![(None, Record::new("bad")); 10]).await.unwrap();
@@ -325,7 +325,7 @@ async fn dead_letters_that_fail_again_do_not_open_the_breaker() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn default_dead_letter_topic_gets_room_for_a_large_record() {
-    let node = Node::in_memory().await.unwrap();
+    let node = Node::builder().in_memory().start().await.unwrap();
     let topics = node.handle().topics();
     let letters = dead_letter_topic("orders", "billing");
     topics.create("orders", 1).await.unwrap();
@@ -342,7 +342,7 @@ async fn default_dead_letter_topic_gets_room_for_a_large_record() {
 /// Earlier releases omitted large values. Fails if such a letter gets that of another record at its offset.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn letter_without_a_value_gets_that_of_its_own_record_or_is_skipped() {
-    let node = Node::in_memory().await.unwrap();
+    let node = Node::builder().in_memory().start().await.unwrap();
     let topics = node.handle().topics();
     topics.create("orders", 1).await.unwrap();
     for value in ["another", "own"] {

@@ -48,7 +48,7 @@ fn header<'a>(letter: &'a Record, name: &str) -> &'a str {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn job_is_delivered_until_it_is_a_dead_letter_and_comes_back_without_its_record() {
-    let node = Node::in_memory().await.unwrap();
+    let node = Node::builder().in_memory().start().await.unwrap();
     let topics = node.handle().topics();
     let queue = create(topics, 1, QueueOptions::default().deliveries_max(3)).await;
     let other = topics.queue("jobs", "other");
@@ -108,7 +108,7 @@ async fn job_is_delivered_until_it_is_a_dead_letter_and_comes_back_without_its_r
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn competing_takes_get_each_job_once_from_all_partitions_also_added_ones() {
-    let node = Node::in_memory().await.unwrap();
+    let node = Node::builder().in_memory().start().await.unwrap();
     let topics = node.handle().topics();
     topics.create("jobs", 2).await.unwrap();
     topics.publish("jobs", "before the queue").await.unwrap();
@@ -147,7 +147,7 @@ async fn competing_takes_get_each_job_once_from_all_partitions_also_added_ones()
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn queue_does_not_exist_until_a_creation_has_reached_all_partitions() {
-    let node = Node::in_memory().await.unwrap();
+    let node = Node::builder().in_memory().start().await.unwrap();
     let topics = node.handle().topics();
     topics.create("jobs", 2).await.unwrap();
     // A partition of dead letters that has the most queues interrupts the creation.
@@ -186,7 +186,7 @@ async fn fill_with_copies(topics: &Topics, topic: &str) {
 async fn offsets_that_compaction_has_removed_are_skipped() {
     let site = tempfile::tempdir().unwrap();
     let values = 0..4_000;
-    let node = Node::embedded(site.path()).await.unwrap();
+    let node = Node::builder().dir(site.path()).start().await.unwrap();
     let topics = node.handle().topics();
     let retention = Retention { compact: true, ..Retention::default() };
     topics.create_with(NewTopic { name: "jobs".to_owned(), partitions: 1, replicas: None, retention }).await.unwrap();

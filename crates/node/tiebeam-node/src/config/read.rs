@@ -74,6 +74,15 @@ pub enum ConfigError {
         /// The smallest feature that has the subsystem.
         feature: &'static str,
     },
+    /// The program has set a key in a way that no file could.
+    #[error("configuration key {key:?} can't be set: {reason}")]
+    #[non_exhaustive]
+    Set {
+        /// The key as the program has given it.
+        key: String,
+        /// What is wrong with the key or its value.
+        reason: String,
+    },
     /// A required key is missing.
     #[error("configuration key {0} is missing, empty or 0")]
     Missing(&'static str),
@@ -110,6 +119,17 @@ impl ConfigSource {
     /// Returns whether a deployment runs this process as a node.
     pub(crate) fn is_hosted() -> bool {
         std::env::var_os(environment::HOSTED_VARIABLE).is_some()
+    }
+
+    /// Lets `set` change the keys of the file. Errors then name the program too, since the key may be its own.
+    pub(super) fn with_program_keys(mut self, set: impl FnOnce(&mut Table) -> Result<(), ConfigError>) -> Self {
+        self.text = self.text.and_then(|text| {
+            let mut table = parse_table(&self.path, &text)?;
+            set(&mut table)?;
+            Ok(table.to_string())
+        });
+        self.path.as_mut_os_string().push(" (with the keys that the program sets)");
+        self
     }
 
     /// Lets the keys that the host has set replace those of the file, if a deployment runs this process as a node.

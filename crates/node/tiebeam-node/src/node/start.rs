@@ -232,6 +232,7 @@ pub(super) async fn compose(
         #[cfg(feature = "durable")]
         _directories: directories,
         serving,
+        loader: None,
         edge_lock: None,
         temporary: None,
     })

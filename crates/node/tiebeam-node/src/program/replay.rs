@@ -15,7 +15,7 @@ use crate::app::{AppError, Application};
 use crate::client::Client;
 use crate::config::Config;
 use crate::local::{self, Ports};
-use crate::node::Node;
+use crate::node::start_with_config;
 use crate::temporary_dir::TemporaryDir;
 
 const COOKIE_VARIABLE: &str = "TIEBEAM_CLUSTER_COOKIE";
@@ -80,7 +80,7 @@ impl Replay {
         // outside its steps can't change the cluster. The environment is ignored, since it may configure a real node.
         let dir = TemporaryDir::new()?;
         let nodes = local::lay_out(dir.path(), 1, 0, Ports::Free, |_| String::new())?;
-        let node = Node::start(Config::load(&nodes[0].config, [])?, Vec::new()).await?;
+        let node = start_with_config(Config::load(&nodes[0].config, [])?, Vec::new()).await?;
 
         let mut registry = Registry::new();
         for app in apps {

@@ -76,7 +76,7 @@ async fn plan(server: &Server, spec: &Value) -> Value {
 async fn kind_with_a_spec_is_compared_applied_exported_and_pruned() {
     let dir = tempfile::tempdir().unwrap();
     let laid_out = local::lay_out(dir.path(), 1, 0, Ports::Free, |_| String::new()).unwrap();
-    let node = Node::start(Config::load(&laid_out[0].config, []).unwrap(), Vec::new()).await.unwrap();
+    let node = crate::start_with_config(Config::load(&laid_out[0].config, []).unwrap(), Vec::new()).await.unwrap();
     let server = serve_banners(&node).await;
 
     let kinds = ask(&server, "GET /api/resource-kinds", "", 200).await;

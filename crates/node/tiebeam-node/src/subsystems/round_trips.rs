@@ -153,7 +153,8 @@ impl Cores {
         };
         let laid_out = local::lay_out(dir.path(), cores, 0, Ports::Free, |_| sections.clone()).unwrap();
         let configs: Vec<Config> = laid_out.into_iter().map(load).collect();
-        let started = join_all(configs.iter().map(|config| Node::start(config.clone(), apps.to_vec()))).await;
+        let started =
+            join_all(configs.iter().map(|config| crate::start_with_config(config.clone(), apps.to_vec()))).await;
         let nodes: Vec<Node> = started.into_iter().map(Result::unwrap).collect();
         until("all cores have version 3", async || {
             nodes.iter().all(|node| node.handle().cluster().version() >= ClusterVersion::V3)

@@ -121,7 +121,7 @@ impl Memory {
     async fn start_node(&self, dir: &tempfile::TempDir) -> Node {
         let mut config = Config::load(&dir.path().join("node.toml"), []).unwrap();
         config.apps.insert("memory".to_owned(), toml::Table::new());
-        let node = Node::start(config, vec![Arc::new(self.clone())]).await.unwrap();
+        let node = tiebeam_node::start_with_config(config, vec![Arc::new(self.clone())]).await.unwrap();
         site::until_upgraded(&node).await;
         node
     }

@@ -33,7 +33,7 @@ fn total(events: &[EventView]) -> u64 {
 async fn changes_of_members_leaders_and_topics_are_recorded() {
     let dir = tempfile::tempdir().unwrap();
     let [old, new, edge_config] = configs_with_one_founder(dir.path(), 2, 1);
-    let start = async |config| Node::start(config, Vec::new()).await.unwrap();
+    let start = async |config| tiebeam_node::start_with_config(config, Vec::new()).await.unwrap();
     let old = start(old).await;
     let new = start(new).await;
     let edge = start(edge_config.clone()).await;
@@ -99,7 +99,7 @@ async fn floods_are_counted_exactly_without_secrets_and_survive_a_restart() {
     let dir = tempfile::tempdir().unwrap();
     let [mut config] = configs_with_one_founder(dir.path(), 1, 0);
     config.access.tokens.insert("ada".to_owned(), token_entry(AccessRole::Administrator, "token"));
-    let node = Node::start(config.clone(), Vec::new()).await.unwrap();
+    let node = tiebeam_node::start_with_config(config.clone(), Vec::new()).await.unwrap();
     until_events(&node, "node.joined", |events| events.len() == 1).await;
 
     let mut thresholds = Thresholds::default();
@@ -124,7 +124,7 @@ async fn floods_are_counted_exactly_without_secrets_and_survive_a_restart() {
     put(&node, "/api/config/tiebeam/secrets/sesame").await;
     node.stop().await;
 
-    let node = Node::start(config, Vec::new()).await.unwrap();
+    let node = tiebeam_node::start_with_config(config, Vec::new()).await.unwrap();
     expect(&node, "node.started", "last_stop", json!("clean")).await;
     let crashes = until_events(&node, "actor.crashed", |events| total(events) == FLOOD).await;
     assert!(crashes.len() < 50 && crashes.iter().all(|event| event.data["reason"] == "error"), "{crashes:?}");

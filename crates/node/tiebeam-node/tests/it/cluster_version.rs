@@ -50,7 +50,7 @@ fn daily() -> ScheduleSpec {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn only_an_embedded_node_raises_the_version_of_old_data_at_once() {
     let dir = tempfile::tempdir().unwrap();
-    let node = Node::embedded(dir.path()).await.unwrap();
+    let node = Node::builder().dir(dir.path()).start().await.unwrap();
     assert_eq!(node.handle().cluster().version(), ClusterVersion::NEWEST);
     node.handle().kv().put("key", "value").await.unwrap();
     node.stop().await;
@@ -68,7 +68,7 @@ async fn only_an_embedded_node_raises_the_version_of_old_data_at_once() {
     assert!(matches!(refused, Err(ScheduleError::Upgrade(_))), "{refused:?}");
     node.stop().await;
 
-    let node = Node::embedded(dir.path()).await.unwrap();
+    let node = Node::builder().dir(dir.path()).start().await.unwrap();
     assert_eq!(node.handle().cluster().version(), ClusterVersion::NEWEST);
     node.stop().await;
 }
@@ -119,7 +119,7 @@ async fn founder_of_a_cluster_that_has_grown_does_not_raise_the_version_by_itsel
     let mut nodes = Vec::new();
     for config in &mut configs {
         config.cluster.cores.retain(|id, _| id == "1");
-        nodes.push(Node::start(config.clone(), Vec::new()).await.unwrap());
+        nodes.push(tiebeam_node::start_with_config(config.clone(), Vec::new()).await.unwrap());
     }
     let founder = nodes[0].handle().clone();
     until("both are up", async || founder.cluster().members().iter().filter(|member| member.live).count() == 2).await;
@@ -134,7 +134,7 @@ async fn founder_of_a_cluster_that_has_grown_does_not_raise_the_version_by_itsel
     }
 
     forget_version(&configs[0].node.dir);
-    let founder = Node::start(configs.remove(0), Vec::new()).await.unwrap();
+    let founder = tiebeam_node::start_with_config(configs.remove(0), Vec::new()).await.unwrap();
     assert_eq!(founder.handle().cluster().version(), ClusterVersion::V2);
     assert_eq!(founder.handle().cluster().clock().verified_now_ms(), None);
     founder.stop().await;

@@ -193,7 +193,7 @@ async fn start() -> (Node, TempDir) {
     config.services.allow_programs = vec!["python3".to_owned()];
     config.models.memory_bytes = 1024 * 1024;
     config.apps.insert("offline".to_owned(), toml::Table::new());
-    let node = Node::start(config, vec![Arc::new(Offline)]).await.unwrap();
+    let node = tiebeam_node::start_with_config(config, vec![Arc::new(Offline)]).await.unwrap();
     site::until_upgraded(&node).await;
     for topic in ["in", "out"] {
         node.handle().topics().create(topic, 1).await.unwrap();

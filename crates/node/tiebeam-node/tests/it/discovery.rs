@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tiebeam_node::topics::batch::Record;
 use tiebeam_node::wire::NodeId;
-use tiebeam_node::{Config, Node, StartError};
+use tiebeam_node::{Config, StartError};
 use tiebeam_testkit::{configs_with_one_founder, start_config as start, until};
 
 const LONG: Duration = Duration::from_secs(60);
@@ -86,7 +86,7 @@ async fn founder_needs_its_cores() {
     let [founder, _, seed, _] = configs(dir.path());
     let founder = with_only_seed(founder, &seed);
     let seed = start(&seed).await;
-    let started = Node::start(founder, Vec::new()).await;
+    let started = tiebeam_node::start_with_config(founder, Vec::new()).await;
     assert!(matches!(started, Err(StartError::FounderWithoutCores)), "{started:?}");
     seed.stop().await;
 }

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use tiebeam_node::{EmbeddedError, Node, StartError};
+use tiebeam_node::{ConfigError, Node, StartError};
 
 async fn value(node: &Node, key: &str) -> Option<Vec<u8>> {
     node.handle().kv().get(key).await.unwrap().map(|pair| pair.value.to_vec())
@@ -12,11 +12,11 @@ async fn value(node: &Node, key: &str) -> Option<Vec<u8>> {
 #[tokio::test(flavor = "multi_thread")]
 async fn embedded_node_keeps_its_data_and_its_directory() {
     let dir = tempfile::tempdir().unwrap();
-    let node = Node::embedded(dir.path()).await.unwrap();
+    let node = Node::builder().dir(dir.path()).start().await.unwrap();
     node.handle().kv().put("greeting", "hello").await.unwrap();
-    assert!(matches!(Node::embedded(dir.path()).await, Err(EmbeddedError::Start(StartError::Http(_)))));
+    assert!(matches!(Node::builder().dir(dir.path()).start().await, Err(StartError::Http(_))));
     node.stop().await;
-    let node = Node::embedded(dir.path()).await.unwrap();
+    let node = Node::builder().dir(dir.path()).start().await.unwrap();
     assert_eq!(value(&node, "greeting").await.as_deref(), Some(&b"hello"[..]));
     node.stop().await;
 }
@@ -25,13 +25,13 @@ async fn embedded_node_keeps_its_data_and_its_directory() {
 #[tokio::test(flavor = "multi_thread")]
 async fn stop_frees_ports_and_directory_although_handles_live() {
     let dir = tempfile::tempdir().unwrap();
-    let node = Node::embedded(dir.path()).await.unwrap();
+    let node = Node::builder().dir(dir.path()).start().await.unwrap();
     let handle = node.handle().clone();
     let http = node.http();
     node.stop().await;
     drop(std::net::UdpSocket::bind(handle.cluster().local_addr()).unwrap());
     drop(std::net::TcpListener::bind(http).unwrap());
-    Node::embedded(dir.path()).await.unwrap().stop().await;
+    Node::builder().dir(dir.path()).start().await.unwrap().stop().await;
     drop(handle);
 }
 
@@ -39,12 +39,12 @@ async fn stop_frees_ports_and_directory_although_handles_live() {
 #[tokio::test(flavor = "multi_thread")]
 async fn node_that_joins_sees_the_same_keys() {
     let dir = tempfile::tempdir().unwrap();
-    assert!(matches!(Node::join_embedded(dir.path()).await, Err(EmbeddedError::NoNode { .. })));
-    let first = Node::embedded(dir.path()).await.unwrap();
+    assert!(matches!(Node::builder().join(dir.path()).start().await, Err(StartError::NoNode { .. })));
+    let first = Node::builder().dir(dir.path()).start().await.unwrap();
     first.handle().kv().put("greeting", "hello").await.unwrap();
     let core_config = || std::fs::read_to_string(dir.path().join("core-1.toml")).unwrap();
     let config_before = core_config();
-    let joined = futures::future::try_join_all((0..3).map(|_| Node::join_embedded(dir.path()))).await.unwrap();
+    let joined = futures::future::try_join_all((0..3).map(|_| Node::builder().join(dir.path()).start())).await.unwrap();
     assert_eq!(core_config(), config_before);
     for node in &joined {
         assert_eq!(value(node, "greeting").await.as_deref(), Some(&b"hello"[..]));
@@ -58,7 +58,7 @@ async fn node_that_joins_sees_the_same_keys() {
 /// Fails if an in-memory node leaves files behind.
 #[tokio::test(flavor = "multi_thread")]
 async fn in_memory_node_leaves_nothing() {
-    let node = Node::in_memory().await.unwrap();
+    let node = Node::builder().in_memory().start().await.unwrap();
     node.handle().kv().put("greeting", "hello").await.unwrap();
     assert_eq!(value(&node, "greeting").await.as_deref(), Some(&b"hello"[..]));
     let left = || {
@@ -69,4 +69,21 @@ async fn in_memory_node_leaves_nothing() {
     assert!(left() > 0 || !PathBuf::from("/dev/shm").is_dir());
     node.stop().await;
     assert_eq!(left(), 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn key_that_the_program_sets_takes_effect_or_is_refused() {
+    let start = |key, value| Node::builder().in_memory().set(key, value).start();
+
+    let node = start("node.zone", "north").await.unwrap();
+    assert_eq!(node.handle().cluster().members()[0].info.zone, "north");
+    node.reload_config().await.unwrap();
+    node.stop().await;
+
+    let misspelt = start("node.zome", "north").await.unwrap_err();
+    assert!(matches!(misspelt, StartError::Config(ConfigError::UnknownKey { nearest, .. }) if nearest == "node.zone"));
+    for key in ["zone", "node.name.first"] {
+        assert!(matches!(start(key, "north").await, Err(StartError::Config(ConfigError::Set { .. }))), "{key}");
+    }
+    assert!(matches!(start("node.drain_ms", "soon").await, Err(StartError::Config(ConfigError::Parse { .. }))));
 }

@@ -228,7 +228,7 @@ async fn index_of_other_events_hides_none() {
         let dir = tempfile::tempdir().unwrap();
         let laid_out = lay_out(dir.path(), 1, 0, "");
         let config = load_config(&laid_out[0].config);
-        let node = Node::start(config.clone(), Vec::new()).await.unwrap();
+        let node = tiebeam_node::start_with_config(config.clone(), Vec::new()).await.unwrap();
         // Kinds with many words soon fill a file of the index.
         for number in 0..2_500 {
             let event = Event::new(format!("{number}{}", ".a".repeat(60))).correlation(correlation);
@@ -247,7 +247,7 @@ async fn index_of_other_events_hides_none() {
     std::fs::remove_dir_all(&index).unwrap();
     std::fs::rename(stale, index).unwrap();
 
-    let node = Node::start(config, Vec::new()).await.unwrap();
+    let node = tiebeam_node::start_with_config(config, Vec::new()).await.unwrap();
     flush(node.handle().events()).await;
     assert_eq!(all(node.handle().events(), ListEvents::new().correlation("new").limit(10_000)).await.len(), 2_500);
     node.stop().await;

@@ -14,6 +14,7 @@ mod discovery;
 mod embedded;
 mod epoch;
 mod event_store;
+mod former_starts;
 mod founding;
 mod grafana;
 mod join_tokens;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use tiebeam_api::model::ModelJobState;
 use tiebeam_models::ModelErrorKind;
-use tiebeam_node::{Config, Node};
+use tiebeam_node::Config;
 use tiebeam_pipeline::{BoxError, Consumer, Overflow, Pipeline, Stage, Subscription};
 use tokio::sync::mpsc;
 
@@ -34,7 +34,7 @@ async fn programs_embed_submit_jobs_that_survive_a_restart_and_run_stages() {
         config.services.on_core = true;
         config.models.memory_bytes = 1024;
         config.services.allow_programs = allowed.iter().map(ToString::to_string).collect();
-        let node = Node::start(config, Vec::new()).await.unwrap();
+        let node = tiebeam_node::start_with_config(config, Vec::new()).await.unwrap();
         site::until_upgraded(&node).await;
         node
     };

@@ -60,7 +60,7 @@ async fn assert_arrive_in_order(node: Node, requests: impl Future<Output = Vec<u
 }
 
 async fn node_with_one_record() -> Node {
-    let node = Node::in_memory().await.unwrap();
+    let node = Node::builder().in_memory().start().await.unwrap();
     node.handle().topics().create("numbers", 1).await.unwrap();
     node.handle().topics().publish("numbers", Record::new("0")).await.unwrap();
     // Renews the cached topic. Publications that each look it up again have no order.
@@ -111,7 +111,7 @@ async fn records_of_a_producer_keep_their_order() {
 #[tokio::test]
 async fn calls_to_a_virtual_actor_keep_their_order() {
     const KIND: Kind<Counter> = Kind::new("counter");
-    let node = Node::in_memory().await.unwrap();
+    let node = Node::builder().in_memory().start().await.unwrap();
     let actors = node.handle().cluster().virtual_actors();
     actors.host(&KIND, HostingConfig::default(), |_| ()).await.unwrap();
     let counter = actors.actor_ref(&KIND, "key");

@@ -38,7 +38,7 @@ pub(crate) async fn values(topics: &Topics, topic: &str) -> Vec<String> {
 /// Fails if the pipeline loses records, or if it doesn't commit the offset of a record that it has handled.
 #[tokio::test(flavor = "multi_thread")]
 async fn pipeline_moves_records_from_topic_to_topic() {
-    let node = Node::in_memory().await.unwrap();
+    let node = Node::builder().in_memory().start().await.unwrap();
     let topics = node.handle().topics();
     topics.create("orders", 2).await.unwrap();
     topics.create("invoices", 2).await.unwrap();
@@ -79,8 +79,8 @@ async fn pipeline_moves_records_from_topic_to_topic() {
 #[tokio::test(flavor = "multi_thread")]
 async fn pipeline_continues_on_another_node() {
     let dir = tempfile::tempdir().unwrap();
-    let first = Node::embedded(dir.path()).await.unwrap();
-    let second = Node::join_embedded(dir.path()).await.unwrap();
+    let first = Node::builder().dir(dir.path()).start().await.unwrap();
+    let second = Node::builder().join(dir.path()).start().await.unwrap();
     let seen = Arc::<Mutex<Vec<u64>>>::default();
     let numbers = remote::receive::<u64>(second.handle().system(), "numbers").await.unwrap();
     let written = Arc::clone(&seen);
@@ -102,7 +102,7 @@ async fn pipeline_continues_on_another_node() {
 /// Fails if a record is counted or written twice when the flow is restarted repeatedly.
 #[tokio::test(flavor = "multi_thread")]
 async fn flow_from_topic_to_topic_counts_and_writes_each_record_once() {
-    let node = Node::in_memory().await.unwrap();
+    let node = Node::builder().in_memory().start().await.unwrap();
     let topics = node.handle().topics();
     let system = node.handle().system();
     topics.create("words", 3).await.unwrap();
@@ -194,7 +194,7 @@ async fn processed(topics: &Topics, records: u64) {
 #[tokio::test(flavor = "multi_thread")]
 async fn idle_flow_that_is_restarted_writes_each_window_and_each_late_event_once() {
     const EVENTS: u64 = 100;
-    let node = Node::in_memory().await.unwrap();
+    let node = Node::builder().in_memory().start().await.unwrap();
     let topics = node.handle().topics();
     let system = node.handle().system();
     for (topic, partitions) in [("times", 1), ("windows", 2), ("late", 2)] {
@@ -245,7 +245,7 @@ async fn idle_flow_that_is_restarted_writes_each_window_and_each_late_event_once
 async fn windows_of_the_former_spelling_are_continued() {
     let dir = tempfile::tempdir().unwrap();
     let tens = Window::fixed(Duration::from_millis(10));
-    let node = Node::embedded(dir.path()).await.unwrap();
+    let node = Node::builder().dir(dir.path()).start().await.unwrap();
     let topics = node.handle().topics();
     for topic in ["times", "counts"] {
         topics.create(topic, 1).await.unwrap();
@@ -258,7 +258,7 @@ async fn windows_of_the_former_spelling_are_continued() {
     processed(topics, 3).await;
     node.stop().await;
 
-    let node = Node::embedded(dir.path()).await.unwrap();
+    let node = Node::builder().dir(dir.path()).start().await.unwrap();
     let topics = node.handle().topics();
     topics.publish("times", Record::new("2")).await.unwrap();
     let counts = times()
@@ -279,7 +279,7 @@ async fn windows_of_the_former_spelling_are_continued() {
 /// Fails if the flow takes its first results for those that it has written from the deleted topic.
 #[tokio::test(flavor = "multi_thread")]
 async fn flow_skips_nothing_of_a_source_that_was_created_again() {
-    let node = Node::in_memory().await.unwrap();
+    let node = Node::builder().in_memory().start().await.unwrap();
     let topics = node.handle().topics();
     topics.create("copies", 1).await.unwrap();
     node.handle().run_consumer(TopicFlow::read("source", "copy").write_to(node.handle(), "copies")).await.unwrap();
@@ -294,7 +294,7 @@ async fn flow_skips_nothing_of_a_source_that_was_created_again() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn flow_goes_on_after_a_timestamp_that_its_target_refuses() {
-    let node = Node::in_memory().await.unwrap();
+    let node = Node::builder().in_memory().start().await.unwrap();
     let topics = node.handle().topics();
     topics.create("source", 1).await.unwrap();
     topics.create("copies", 1).await.unwrap();
@@ -314,7 +314,7 @@ async fn flow_goes_on_after_a_timestamp_that_its_target_refuses() {
 #[tokio::test(flavor = "multi_thread")]
 async fn events_that_wait_in_a_topic_arrive_and_free_their_space() {
     const EVENTS: u64 = 20_000;
-    let node = Node::in_memory().await.unwrap();
+    let node = Node::builder().in_memory().start().await.unwrap();
     let spill = TopicSpill::open(node.handle(), "waiting").await.unwrap();
     let (sender, stage) = input_with_spill::<(u64, String)>("numbers", 100, spill);
     let seen = Arc::<Mutex<Vec<u64>>>::default();

@@ -4,7 +4,7 @@ use std::io::{BufRead, BufReader};
 use std::process::{Command, ExitCode, Stdio};
 
 use rustix::process::{Pid, Signal, kill_process};
-use tiebeam_node::{Program, WorkflowApp};
+use tiebeam_node::{Node, WorkflowApp};
 use tiebeam_testkit::lay_out;
 
 const TEST: &str = "program::program_runs_its_applications_logs_to_its_own_subscriber_and_stops_at_sigterm";
@@ -22,7 +22,7 @@ fn program_runs_its_applications_logs_to_its_own_subscriber_and_stops_at_sigterm
             .with_writer(std::io::stderr)
             .init();
         let app = |name| WorkflowApp::new(name, |_, _, input| async { Ok(input) });
-        let status = Program::with_config(Some(config.into())).app(app("shop")).optional_app(app("mail")).run();
+        let status = Node::builder().app(app("shop")).optional_app(app("mail")).args(["--config".into(), config]).run();
         return assert_eq!(status, ExitCode::SUCCESS);
     }
     let dir = tempfile::tempdir().unwrap();

@@ -17,7 +17,7 @@ const LEASE: Duration = Duration::from_secs(3);
 /// Fails if a job that computes for longer than its lease runs on several workers, and ends as a dead letter.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn lease_is_extended_while_the_handler_blocks() {
-    let node = Node::in_memory().await.unwrap();
+    let node = Node::builder().in_memory().start().await.unwrap();
     let topics = node.handle().topics();
     topics.create("images", 1).await.unwrap();
     let queue = topics.queue("images", "resize");
@@ -72,7 +72,7 @@ async fn worker_stops_soon_after_its_drain_timeout_although_the_queue_does_not_a
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn outage_uses_up_no_deliveries_of_a_worker_that_outlasts_it() {
-    let node = Node::in_memory().await.unwrap();
+    let node = Node::builder().in_memory().start().await.unwrap();
     let topics = node.handle().topics();
     topics.create("images", 1).await.unwrap();
     let queue = topics.queue("images", "resize");

@@ -36,7 +36,10 @@ async fn refuse_above(node: &Handle, percent: u32) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn overloaded_node_refuses_only_new_work_and_resumes_by_itself() {
     let dir = tempfile::tempdir().unwrap();
-    let nodes = [Node::embedded(dir.path()).await.unwrap(), Node::join_embedded(dir.path()).await.unwrap()];
+    let nodes = [
+        Node::builder().dir(dir.path()).start().await.unwrap(),
+        Node::builder().join(dir.path()).start().await.unwrap(),
+    ];
     let [core, edge] = nodes.each_ref().map(Node::handle);
     core.system().offer(&COUNTER, |count| count);
     core.cluster().tasks().offer(&DOUBLE, |number| async move { number * 2 }).await.unwrap();

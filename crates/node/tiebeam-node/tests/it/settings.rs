@@ -231,7 +231,7 @@ async fn core_and_edge_start_with_their_last_values_without_a_majority() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn check_that_rejects_or_panics_is_named_in_the_refusal() {
-    let node = Node::in_memory().await.unwrap();
+    let node = Node::builder().in_memory().start().await.unwrap();
     node.handle().live_settings().add_check("limits", |rate: u32| match rate {
         0 => panic!("a bug"),
         _ => Err("too high".into()),

@@ -20,10 +20,10 @@ async fn until_agreed(data: &SharedData, condition: impl Fn() -> bool) {
 #[tokio::test(flavor = "multi_thread")]
 async fn concurrent_changes_converge_on_all_nodes() {
     let dir = tempfile::tempdir().unwrap();
-    let first = Node::embedded(dir.path()).await.unwrap();
+    let first = Node::builder().dir(dir.path()).start().await.unwrap();
     let one = first.handle().shared_data().await.unwrap();
     one.counter("visits").add(5).unwrap();
-    let second = Node::join_embedded(dir.path()).await.unwrap();
+    let second = Node::builder().join(dir.path()).start().await.unwrap();
     let other = second.handle().shared_data().await.unwrap();
     for _ in 0..100 {
         one.counter("visits").add(1).unwrap();
@@ -45,7 +45,7 @@ async fn concurrent_changes_converge_on_all_nodes() {
     one.set("online").remove("bob").unwrap();
     one.map("seats").remove("bob").unwrap();
 
-    let third = Node::join_embedded(dir.path()).await.unwrap();
+    let third = Node::builder().join(dir.path()).start().await.unwrap();
     let data = third.handle().shared_data().await.unwrap();
     until_agreed(&data, || data.counter("visits").get() == -95 && data.set("online").elements() == ["ann"]).await;
     assert_eq!(data.map("seats").get("bob"), None);
@@ -55,7 +55,7 @@ async fn concurrent_changes_converge_on_all_nodes() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn oversized_entry_is_refused_and_the_largest_one_is_accepted() {
-    let node = Node::in_memory().await.unwrap();
+    let node = Node::builder().in_memory().start().await.unwrap();
     let files = node.handle().shared_data().await.unwrap().map("files");
     let refused = files.put("a", vec![0; SHARED_ENTRY_BYTES_MAX]).unwrap_err();
     assert!(matches!(refused, SharedDataError::TooLarge { limit: SHARED_ENTRY_BYTES_MAX, .. }), "{refused}");

@@ -62,7 +62,7 @@ macro_rules! assert_each_yields {
 /// Fails if a loop over an operation would occupy its thread, so that neither a timeout nor an abort could end it.
 #[tokio::test]
 async fn task_that_repeats_an_operation_on_a_stopped_node_yields() {
-    let node = Node::in_memory().await.unwrap();
+    let node = Node::builder().in_memory().start().await.unwrap();
     let handle = node.handle().clone();
     let cluster = handle.cluster();
     let cache = handle.cache::<u32, u32>("cache", CacheOptions::new(1 << 20, |_| 16)).unwrap();

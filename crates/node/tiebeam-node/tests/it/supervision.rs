@@ -118,7 +118,7 @@ async fn each_process_of_a_core_and_an_edge_is_restarted_under_load_and_nothing_
     let mut nodes = Vec::new();
     for laid_out in lay_out(dir.path(), 1, 1, sections) {
         let config = load_config(&laid_out.config);
-        nodes.push(Node::start(config, vec![Arc::new(Shop)]).await.unwrap());
+        nodes.push(tiebeam_node::start_with_config(config, vec![Arc::new(Shop)]).await.unwrap());
     }
     let core = nodes[0].handle();
     let edge = nodes[1].handle();
@@ -183,7 +183,7 @@ impl Actor for Faulty {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn crash_loop_of_an_actor_makes_the_node_unready_and_leaves_keys_and_topics_serving() {
     let seconds = std::env::var("CRASH_LOOP_SECONDS").map_or(3, |text| text.parse().unwrap());
-    let node = Node::in_memory().await.unwrap();
+    let node = Node::builder().in_memory().start().await.unwrap();
     let handle = node.handle();
     handle.topics().create("orders", 1).await.unwrap();
     WAIT.until("the node is ready", async || health(&node).await.ready).await;
@@ -236,7 +236,7 @@ impl Application for Unconfigured {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn application_that_does_not_start_says_why_and_others_run() {
-    let node = Node::in_memory_with(vec![Arc::new(Unconfigured), Arc::new(Shop)]).await.unwrap();
+    let node = Node::builder().app(Unconfigured).app(Shop).in_memory().start().await.unwrap();
     let expected = ["application mail is starting: no server is set"];
     WAIT.until("only that application is missing", async || health(&node).await.reasons == expected).await;
     assert!(paths(node.handle().system()).contains(&"/apps/shop/stock".to_owned()));
@@ -251,4 +251,18 @@ async fn application_that_does_not_start_says_why_and_others_run() {
     assert_eq!(health_at(address).await.reasons[0], "node is about to leave");
     stop.await;
     assert_eq!(paths(&system), [""; 0]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn joining_node_runs_an_optional_application_only_with_its_section() {
+    let dir = tempfile::tempdir().unwrap();
+    let core = Node::builder().dir(dir.path()).start().await.unwrap();
+    let builder = Node::builder().optional_app(Shop).optional_app(Unconfigured).set("apps.shop.currency", "EUR");
+    let edge = builder.join(dir.path()).start().await.unwrap();
+
+    // The other application would never start, and so keep the node from being ready.
+    WAIT.until("the edge is ready", async || health(&edge).await.ready).await;
+    assert!(paths(edge.handle().system()).contains(&"/apps/shop/stock".to_owned()));
+    edge.stop().await;
+    core.stop().await;
 }

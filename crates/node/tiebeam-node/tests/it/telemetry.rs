@@ -14,7 +14,7 @@ async fn metrics_of_the_program_are_sampled() {
     counter!("sold_total", "shop" => "Graz, \"Süd\"").increment(5);
     counter!("sold_total", "shop" => "Linz").increment(2);
     histogram!("sale_seconds").record(0.7);
-    let node = Node::in_memory().await.unwrap();
+    let node = Node::builder().in_memory().start().await.unwrap();
     let telemetry = node.handle().telemetry();
     let mut sampled = telemetry.samples().subscribe();
     let first = sampled.wait_for(|()| telemetry.samples().newest("sold_total").is_some());

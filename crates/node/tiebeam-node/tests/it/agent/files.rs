@@ -23,7 +23,7 @@ async fn upload(node: &Node, store: &FileStore) -> (Manifest, String) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn upload_takes_only_the_announced_parts_and_continues_where_it_stopped() {
-    let node = Node::in_memory().await.unwrap();
+    let node = Node::builder().in_memory().start().await.unwrap();
     let kv = &node.handle().kv().with_reserved(&[]);
     let store = FileStore::new(kv, node.handle().topics());
     let parts = [Bytes::from(vec![1; PART_BYTES_MAX]), Bytes::from("end")];
@@ -46,7 +46,7 @@ async fn upload_takes_only_the_announced_parts_and_continues_where_it_stopped() 
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn users_of_topics_can_neither_read_nor_damage_files() {
-    let node = Node::in_memory().await.unwrap();
+    let node = Node::builder().in_memory().start().await.unwrap();
     let topics = node.handle().topics();
     let (_, topic) = upload(&node, &FileStore::new(&node.handle().kv().with_reserved(&[]), topics)).await;
     assert!(topics.list().await.unwrap().iter().all(|listed| listed.name != topic));
@@ -62,7 +62,7 @@ async fn users_of_topics_can_neither_read_nor_damage_files() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn lost_archive_is_uploaded_again_and_a_reservation_prevents_its_deletion() {
-    let node = Node::in_memory().await.unwrap();
+    let node = Node::builder().in_memory().start().await.unwrap();
     let topics = node.handle().topics();
     let store = FileStore::new(&node.handle().kv().with_reserved(&[]), topics);
     let (_, topic) = upload(&node, &store).await;

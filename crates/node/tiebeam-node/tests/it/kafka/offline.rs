@@ -46,7 +46,7 @@ impl Brokers {
         let kafka = "[kafka]\nlisten = \"127.0.0.1:0\"\n";
         let laid_out = lay_out(dir.path(), 3, 0, kafka);
         let mut configs: Vec<_> = laid_out.iter().map(|node| load_config(&node.config)).collect();
-        let started = configs.iter().map(|config| Node::start(config.clone(), Vec::new()));
+        let started = configs.iter().map(|config| tiebeam_node::start_with_config(config.clone(), Vec::new()));
         let mut nodes = futures::future::try_join_all(started).await.unwrap();
         super::cluster::until_serving(&nodes).await;
         let mut client = Client::connect(nodes[0].kafka().unwrap()).await;
@@ -74,7 +74,7 @@ impl Brokers {
     }
 
     async fn start_last(&mut self) {
-        self.nodes.push(Node::start(self.last.clone(), Vec::new()).await.unwrap());
+        self.nodes.push(tiebeam_node::start_with_config(self.last.clone(), Vec::new()).await.unwrap());
     }
 
     async fn end_of(&self, partition: i32) -> u64 {

@@ -222,9 +222,12 @@ async fn anonymous_client_of_a_distrusted_machine_changes_rights_only_by_an_acl(
     upgraded(&node).await;
     let mut client = Client::connect(node.kafka().unwrap()).await;
     allow(&mut client, [acl("alter cluster kafka-cluster").with_principal("User:ANONYMOUS".into())]).await;
-    let mut config = tiebeam_node::Config::read(Some(dir.path().join("node.toml").as_path())).unwrap();
-    config.https.trust_local = false;
-    node.reload(config).await.unwrap();
+    #[expect(deprecated, reason = "it reloads a node that no builder has started")]
+    {
+        let mut config = tiebeam_node::deprecated::Config::read(Some(&dir.path().join("node.toml"))).unwrap();
+        config.https.trust_local = false;
+        node.reload(config).await.unwrap();
+    }
     assert_eq!(revoke(&mut client).await, 1);
 
     let refused = ResponseError::ClusterAuthorizationFailed.code();

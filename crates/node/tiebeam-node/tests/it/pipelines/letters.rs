@@ -21,7 +21,7 @@ const LETTERS: &str = "orders.billing.dead-letter";
 
 /// Starts a node with `orders`, whose topic `invoices` takes only small records.
 async fn start(orders: &[&'static str]) -> Node {
-    let node = Node::in_memory().await.unwrap();
+    let node = Node::builder().in_memory().start().await.unwrap();
     site::until_upgraded(&node).await;
     let topics = node.handle().topics();
     for topic in ["orders", "invoices", LETTERS] {

@@ -36,8 +36,8 @@ impl Deferred<Deliver> for Receiver {
 #[tokio::test(flavor = "multi_thread")]
 async fn receiver_that_reports_no_failures_gets_each_event_once() {
     let dir = tempfile::tempdir().unwrap();
-    let first = Node::embedded(dir.path()).await.unwrap();
-    let second = Node::join_embedded(dir.path()).await.unwrap();
+    let first = Node::builder().dir(dir.path()).start().await.unwrap();
+    let second = Node::builder().join(dir.path()).start().await.unwrap();
     let (sender, mut batches) = unbounded_channel();
     let there = second.handle().system();
     let _receiver = there.starter().named("pipeline.receive/numbers").spawn::<Receiver>(sender).await.unwrap();

@@ -8,7 +8,7 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tiebeam_node::workflow::typed::{Signal, WorkflowFn, box_workflow};
 use tiebeam_node::workflow::{Search, Wf, WorkflowError};
-use tiebeam_node::{Application, Config, Node, StartError, WorkflowApp};
+use tiebeam_node::{Application, Config, StartError, WorkflowApp};
 use tiebeam_testkit::{lay_out, until};
 
 use super::cluster::WorkflowCluster;
@@ -65,6 +65,6 @@ async fn node_with_two_workflows_of_one_name_does_not_start() {
     let core = lay_out(dir.path(), 1, 0, "[apps.echo]\n").remove(0);
     let mut apps = echo::<u8>();
     apps.push(Arc::new(WorkflowApp::new("echo", |_, _, _| async { Ok(Bytes::new()) })));
-    let error = Node::start(Config::load(&core.config, []).unwrap(), apps).await.err();
+    let error = tiebeam_node::start_with_config(Config::load(&core.config, []).unwrap(), apps).await.err();
     assert!(matches!(&error, Some(StartError::DuplicateWorkflow(name)) if name == "echo"), "{error:?}");
 }

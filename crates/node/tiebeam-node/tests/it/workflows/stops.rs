@@ -105,5 +105,5 @@ async fn start(node: &LocalNode, steps: &Arc<AtomicUsize>) -> Node {
             Ok(Bytes::new())
         }
     });
-    Node::start(config, vec![Arc::new(app)]).await.unwrap()
+    tiebeam_node::start_with_config(config, vec![Arc::new(app)]).await.unwrap()
 }

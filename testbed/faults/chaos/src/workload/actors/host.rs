@@ -34,7 +34,7 @@ pub(crate) async fn host(config: &Path) -> anyhow::Result<()> {
     let mut config = Config::read(Some(config))?;
     config.apps.entry(CODE.kind().to_owned()).or_default();
     let dir = config.node.dir.clone();
-    let node = Node::start(config, vec![Arc::new(CODE)]).await?;
+    let node = tiebeam_node::start_with_config(config, vec![Arc::new(CODE)]).await?;
     let hosting = async {
         offer(node.handle(), &dir).await?;
         std::future::pending::<anyhow::Result<()>>().await
