@@ -1,13 +1,10 @@
-//! The configuration of a node, with one type for each section of its file.
+//! Certificates and secrets, the errors of a configuration, and clusters on one machine.
+//!
+//! A node reads its configuration from a file, and a program can set single keys:
 //!
 //! ```no_run
-//! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
-//! use tiebeam::Node;
-//! use tiebeam::config::Config;
-//!
-//! let mut config = Config::read(Some("node.toml".as_ref()))?;
-//! config.node.zone = "eu-west-1a".to_owned();
-//! let node = Node::start(config, Vec::new()).await?;
+//! # async fn example() -> tiebeam::Result<()> {
+//! let node = tiebeam::Node::builder().config_file("node.toml").set("node.zone", "eu-west-1a").start().await?;
 //! # Ok(())
 //! # }
 //! ```
@@ -16,20 +13,24 @@
 
 #[doc(inline)]
 pub use tiebeam_net::{Cookie, CookieTooShort, Credentials, CredentialsError, Identity, IdentityError, PemError};
-#[doc(inline)]
-pub use tiebeam_node::tasks::BackgroundSection;
-#[doc(no_inline)]
-pub use tiebeam_node::toml;
-#[doc(inline)]
-pub use tiebeam_node::{
-    AccessSection, ChaosSection, ClusterSection, Config, ConfigError, HttpsSection, JoinSection, ListenSection,
-    MetricsSection, NodeSection, OtlpHeadersSection, TlsSection, TracesSection, local,
-};
-#[cfg(feature = "node")]
-#[doc(inline)]
-pub use tiebeam_node::{BackupSection, KafkaSection, ModelsSection, ServicesSection};
 #[cfg(feature = "durable")]
 #[doc(inline)]
-pub use tiebeam_node::{DirectoryError, TasksSection, TopicsSection};
+pub use tiebeam_node::DirectoryError;
+#[doc(hidden)]
+#[expect(deprecated, reason = "released programs use it")]
+pub use tiebeam_node::deprecated::Config;
+#[doc(no_inline)]
+pub use tiebeam_node::toml;
+#[doc(hidden)]
+pub use tiebeam_node::{
+    AccessSection, ChaosSection, ClusterSection, HttpsSection, JoinSection, ListenSection, LogFormat, LogSection,
+    MetricsSection, NodeSection, OtlpHeadersSection, TlsSection, TracesSection, tasks::BackgroundSection,
+};
+#[cfg(feature = "node")]
+#[doc(hidden)]
+pub use tiebeam_node::{BackupSection, KafkaSection, ModelsSection, ServicesSection};
 #[doc(inline)]
-pub use tiebeam_node::{LogFormat, LogSection};
+pub use tiebeam_node::{ConfigError, local};
+#[cfg(feature = "durable")]
+#[doc(hidden)]
+pub use tiebeam_node::{TasksSection, TopicsSection};

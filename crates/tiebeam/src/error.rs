@@ -48,7 +48,7 @@ pub type Result<T, E = Error> = std::result::Result<T, E>;
 /// error is expected. `{}` prints its message, and `{:#}` and `{:?}` add its causes.
 ///
 /// Like `anyhow::Error`, it dereferences to a [`std::error::Error`] but isn't one, because `?` could otherwise not
-/// convert your errors. A library returns the error of an area instead, such as [`ActorError`](crate::ActorError).
+/// convert your errors. A library returns the error of an area instead, such as [`ActorError`](crate::actor::ActorError).
 pub struct Error(Box<dyn StdError + Send + Sync>);
 
 impl Error {

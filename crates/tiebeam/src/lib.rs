@@ -90,6 +90,7 @@
 // Examples and guides must not teach former names.
 #![doc(test(attr(deny(deprecated), allow(unused))))]
 
+pub mod actor;
 #[cfg(feature = "admin")]
 pub mod admin;
 #[cfg(feature = "node")]
@@ -114,37 +115,47 @@ mod init;
 pub mod kv;
 #[cfg(feature = "node")]
 pub mod model;
+#[cfg(feature = "cluster")]
+#[doc(hidden)]
+#[rustfmt::skip]
+pub mod node;
 pub mod pipeline;
 pub mod port;
+pub mod prelude;
 mod protocol;
 #[cfg(feature = "node")]
 pub mod schedule;
+pub mod supervisor;
 #[cfg(feature = "durable")]
 pub mod topics;
 #[cfg(feature = "durable")]
 pub mod workflow;
 
-// `public-items.txt` lists the documented items, and `cargo xtask surface` checks it.
-pub use error::actors::ActorError;
+// `public-items.txt` lists the documented items, and `cargo xtask surface` checks it. The hidden ones are paths of
+// earlier releases, and `cargo xtask tidy` refuses any other.
 #[cfg(feature = "cluster")]
 pub use error::node::NodeError;
 pub use error::{Error, Result};
 pub use metrics;
-pub use protocol::{AddrOf, BoxCall, BoxCast};
-// Former names, and what connects actors to the network.
 #[doc(hidden)]
-pub use tiebeam_actor::*;
+pub use protocol::{AddrOf, BoxCall, BoxCast};
 #[doc(inline)]
 pub use tiebeam_actor::{
-    Actor, Addr, Agent, Alias, AutoShutdown, CALL_TIMEOUT, Call, CallError, CallFuture, Cast, ChildCounts, ChildError,
-    ChildFailure, ChildInfo, ChildSpec, ChildState, ChildStatus, CodeChange, Crash, Ctx, DEADLINE_EXCEEDED, Deadline,
-    Deferred, DeferredReply, Dispatch, DynamicSpec, DynamicSupervisor, EventManager, ExitReason, ExportedState,
-    Handler, ImmediateReply, Info, Intensity, Load, Machine, MessageTable, MultiCall, NamedAddr, Offer, Overflow,
-    ParsePidError, PartitionSupervisor, Pid, Pool, ProcessInfo, ProcessStatus, ProcessTree, Rank, Ref, RegisterError,
-    Registry, ReplyTo, Restart, SPAN_MESSAGES_MAX, Shutdown, SpawnError, Starter, StateMachine, Strategy, Supervised,
-    Supervisor, SupervisorSpec, System, SystemConfig, TASKS_MAX, TIMERS_MAX, Task, TaskSupervisor, TestCtx, TimerId,
-    Trace, TraceEvent, TraceKind, TraceLimits, agent, current_actor, event_manager, multi_call, pool, registry,
-    state_machine, task,
+    Actor, Addr, CallError, ChildSpec, Ctx, ExitReason, Handler, Info, Pid, ReplyTo, Strategy, Supervisor,
+    SupervisorSpec, System, agent, event_manager, pool, registry, state_machine, task,
+};
+#[doc(hidden)]
+#[allow(deprecated, reason = "released programs use these names")]
+pub use tiebeam_actor::{
+    Agent, Alias, AutoShutdown, CALL_TIMEOUT, Call, CallFuture, Calling, Cast, ChildCounts, ChildError, ChildFailure,
+    ChildInfo, ChildState, ChildStatus, CodeChange, Config, Crash, DEADLINE_EXCEEDED, DEADLINE_OVER, Deadline,
+    Deferred, DeferredReply, Dest, Dispatch, DynamicSpec, DynamicSupervisor, Encoded, EnteredSpans, EventManager,
+    ExitKind, Exported, ExportedState, Handover, Immediate, ImmediateReply, Incident, Intensity, Later, Load, Machine,
+    MessageTable, MultiCall, Named, NamedAddr, NoConnection, Offer, Overflow, ParsePidError, PartitionSupervisor,
+    Polled, Pool, ProcessInfo, ProcessStatus, ProcessTree, Rank, Ref, RegisterError, Registry, RemoteSignal, Restart,
+    Room, RoomFuture, Router, SPAN_MESSAGES_MAX, Shutdown, SpawnError, Starter, StateMachine, Status, Supervised,
+    SystemConfig, TASKS_MAX, TIMERS_MAX, Table, Task, TaskSupervisor, TestCtx, TimerId, Trace, TraceEvent, TraceKind,
+    TraceLimits, TracedMessage, current_actor, multi_call,
 };
 #[cfg(feature = "docker")]
 #[doc(inline)]
@@ -417,15 +428,11 @@ pub use tiebeam_macros::protocol;
 /// case and its visibility. The workflow has the function's name too, unless you write `#[workflow(name = "other")]`.
 #[cfg(feature = "durable")]
 pub use tiebeam_macros::workflow;
-// The former path of everything that the feature `node` adds. It also leads to internals that releases exposed.
-#[cfg(feature = "cluster")]
-#[doc(hidden)]
-pub use tiebeam_node as node;
 #[cfg(feature = "cluster")]
 #[doc(inline)]
 pub use tiebeam_node::{
-    AdminConnectorError, AppError, Application, EmbeddedError, Handle, Node, Program, ProgramError, ReloadError,
-    StartError, collect_metrics, telemetry,
+    AdminConnectorError, AppError, Application, Handle, Node, NodeBuilder, ProgramError, ReloadError, StartError,
+    collect_metrics, telemetry,
 };
 #[cfg(feature = "cluster")]
 #[doc(no_inline)]
@@ -433,13 +440,21 @@ pub use tiebeam_node::{BoxFuture, Bytes};
 #[cfg(feature = "durable")]
 #[doc(inline)]
 pub use tiebeam_node::{Client, TopicAccess};
+#[cfg(feature = "cluster")]
+#[doc(hidden)]
+#[expect(deprecated, reason = "released programs use them")]
+pub use tiebeam_node::{EmbeddedError, Program};
 #[cfg(feature = "protobuf")]
-#[doc(inline)]
+#[doc(hidden)]
 pub use tiebeam_protobuf::Protobuf;
 #[doc(inline)]
-pub use tiebeam_wire::{Incarnation, Instant, NodeId};
+pub use tiebeam_wire::NodeId;
+#[doc(hidden)]
+pub use tiebeam_wire::{Incarnation, Instant};
+#[doc(hidden)]
+pub use tiebeam_world::now;
 #[doc(inline)]
-pub use tiebeam_world::{now, spans};
+pub use tiebeam_world::spans;
 
 /// Alert rules that each node evaluates over its own metrics: see [`Handle::alerts`].
 #[cfg(feature = "cluster")]

@@ -4,6 +4,7 @@
 
 mod definition;
 mod modules;
+mod paths;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 

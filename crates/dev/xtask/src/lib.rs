@@ -9,6 +9,7 @@ mod finding;
 pub mod lint;
 pub mod reference;
 pub mod release;
+pub mod released_paths;
 pub mod surface;
 pub mod tidy;
 mod tree;

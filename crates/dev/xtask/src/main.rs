@@ -8,9 +8,9 @@ use std::process::{Command, ExitCode};
 use anyhow::{Context, ensure};
 use xtask::reference::{self, Sources};
 use xtask::surface::{self, Surface};
-use xtask::{Finding, Tree, lint, release, tidy};
+use xtask::{Finding, Tree, lint, release, released_paths, tidy};
 
-const USAGE: &str = "usage: cargo xtask tidy | lint | policy | surface [--write] | release COMMIT
+const USAGE: &str = "usage: cargo xtask tidy | lint | policy | surface [--write] | release COMMIT | released-paths
        cargo xtask reference [--check] --program PATH [PAGE..]
 
   tidy     layers, import cycles, names, leftovers, lengths, plain code, links, examples, indexes: all in crates/dev/xtask/src/tidy
@@ -19,6 +19,7 @@ const USAGE: &str = "usage: cargo xtask tidy | lint | policy | surface [--write]
   surface  after `make verify`: the crate tiebeam documents what its public-items.txt lists; --write updates that list
   release  writes the lists and the generated programs of testbed/releases/COMMIT from the sources as they are now
 
+  released-paths  generates crates/tiebeam/src/node.rs from the list of the paths that releases have exposed
   reference  writes the generated pages of docs/reference, from the sources and the program `tiebeam` at PATH;
              with --check it writes nothing, and fails if a page is stale";
 
@@ -36,6 +37,7 @@ fn main() -> ExitCode {
         ["surface"] => check_surface(&root),
         ["surface", "--write"] => write_surface(&root).and_then(|()| check_surface(&root)),
         ["release", commit] => write_release(&root, commit).map(|()| true),
+        ["released-paths"] => write_released_paths(&root).map(|()| true),
         ["reference", "--program", program, ref names @ ..] => write_reference(&root, program, names).map(|()| true),
         ["reference", "--check", "--program", program, ref names @ ..] => check_reference(&root, program, names),
         ["help" | "--help" | "-h"] => {
@@ -156,10 +158,20 @@ fn write_release(root: &Path, commit: &str) -> anyhow::Result<()> {
     let folder = root.join(release::FOLDER).join(commit);
     ensure!(!folder.join(release::ITEMS).exists(), "{commit} has its files already, and they are never changed");
     fs::create_dir_all(folder.join("programs")).with_context(|| format!("cannot create {}", folder.display()))?;
-    for (name, text) in release::files(&Tree::read(root)?) {
+
+    let tree = Tree::read(root)?;
+    for (name, text) in release::files(&tree) {
         fs::write(folder.join(name), text).with_context(|| format!("cannot write {name} in {}", folder.display()))?;
     }
-    Ok(())
+
+    let list = released_paths::extended_list(&tree);
+    fs::write(root.join(released_paths::LIST), list).with_context(|| format!("cannot write {}", released_paths::LIST))
+}
+
+fn write_released_paths(root: &Path) -> anyhow::Result<()> {
+    let text = released_paths::node_module(&Tree::read(root)?);
+    let path = released_paths::NODE_MODULE;
+    fs::write(root.join(path), text).with_context(|| format!("cannot write {path}"))
 }
 
 fn write_reference(root: &Path, program: &str, names: &[&str]) -> anyhow::Result<()> {

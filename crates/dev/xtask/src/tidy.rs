@@ -29,6 +29,7 @@ pub fn check(tree: &Tree) -> Vec<Finding> {
         coined_words::check,
         packages::check,
         exhaustive::check,
+        crate::released_paths::check,
         leftovers::check,
         lengths::check,
         plainness::check,

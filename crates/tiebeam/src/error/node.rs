@@ -3,7 +3,7 @@
 use tiebeam_net::{CookieTooShort, CredentialsError, IdentityError, PemError};
 use tiebeam_node::local::LocalError;
 use tiebeam_node::tasks::{CancelTaskError, SpawnTaskError};
-use tiebeam_node::{AdminConnectorError, ConfigError, EmbeddedError, ProgramError, ReloadError, StartError};
+use tiebeam_node::{AdminConnectorError, ConfigError, ProgramError, ReloadError, StartError};
 
 use super::advice::{Advice, without_effect};
 use super::area::area_error;
@@ -15,8 +15,6 @@ area_error! {
         Config(_: ConfigError) => Advice::REFUSED,
         /// The node didn't start.
         Start(_: StartError) => Advice::REFUSED,
-        /// A node without a configuration file didn't start.
-        Embedded(_: EmbeddedError) => Advice::REFUSED,
         /// The directory of a cluster on this machine can't be used.
         Local(_: LocalError) => Advice::REFUSED,
         /// A program has ended with an error.

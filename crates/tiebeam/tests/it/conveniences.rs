@@ -44,7 +44,7 @@ async fn init_fails_with_any_error_and_keeps_an_exit_reason() {
 async fn virtual_actors_and_singletons_have_the_methods_of_their_actor() {
     const TALLIES: Kind<Tally> = Kind::new("tallies");
     const TOTAL: Singleton<Tally> = Singleton::new("total");
-    let node = Node::in_memory().await.unwrap();
+    let node = Node::builder().in_memory().start().await.unwrap();
     let actors = node.handle().cluster().virtual_actors();
     let singletons = node.handle().cluster().singletons();
     actors.host(&TALLIES, HostingConfig::default(), |activation| activation.key.to_string()).await.unwrap();
@@ -83,7 +83,7 @@ impl From<TableError> for BookingError {
 
 #[tokio::test]
 async fn keys_take_borrowed_values_and_leases_and_transactions_return_the_callers_error() {
-    let node = Node::in_memory().await.unwrap();
+    let node = Node::builder().in_memory().start().await.unwrap();
     let kv = node.handle().kv();
     let text = String::from("a b");
     let word = text.split(' ').next().unwrap();

@@ -63,7 +63,7 @@ fn start_core(config: &Path) -> Process {
 }
 
 async fn start_node(config: &Path) -> Node {
-    Box::pin(Node::start(load_config(config), vec![Arc::new(TALLY)])).await.unwrap()
+    Box::pin(tiebeam_node::start_with_config(load_config(config), vec![Arc::new(TALLY)])).await.unwrap()
 }
 
 async fn send_burst(instance: &WorkflowHandle<u64>, sender: usize, round: u64) {
@@ -84,7 +84,7 @@ async fn each_signal_counts_once() {
     } else if std::env::var_os(FULL_SIZE).is_some() {
         Box::pin(count_while_cores_are_killed()).await;
     } else {
-        let node = Box::pin(Node::in_memory_with(vec![Arc::new(TALLY)])).await.unwrap();
+        let node = Box::pin(Node::builder().app(TALLY).in_memory().start()).await.unwrap();
         let instance =
             node.handle().workflows().start(&TALLY, "tally", &(500_u64, vec![0_u64; SENDERS])).await.unwrap();
         join_all((0..SENDERS).map(|sender| send_burst(&instance, sender, 0))).await;

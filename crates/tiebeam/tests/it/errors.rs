@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use tiebeam::cluster::rpc::Function;
 use tiebeam::cluster::tasks::{Placement, RemoteTaskError};
-use tiebeam::config::Config;
 use tiebeam::kv::KvError;
 use tiebeam::pipeline::{Flow, Pipeline, Subscription, remote, source};
 use tiebeam::topics::{GroupError, NewTopic, Offset, PublishError, Retention, TopicError};
@@ -37,7 +36,7 @@ const UNKNOWN: Advice = Advice { is_retryable: true, may_have_been_done: true };
 
 #[tokio::test(flavor = "multi_thread")]
 async fn oversized_requests_to_keys_topics_and_workflows_are_not_retryable() {
-    let node = Node::in_memory().await.unwrap();
+    let node = Node::builder().in_memory().start().await.unwrap();
     let kv = node.handle().kv();
     let topics = node.handle().topics();
     let workflows = node.handle().workflows();
@@ -75,7 +74,7 @@ async fn oversized_requests_to_keys_topics_and_workflows_are_not_retryable() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn requests_without_an_answer_are_retryable_and_may_have_been_done() {
-    let node = Node::in_memory().await.unwrap();
+    let node = Node::builder().in_memory().start().await.unwrap();
     let handle = node.handle().clone();
     handle.topics().create("orders", 1).await.unwrap();
     node.stop().await;
@@ -101,7 +100,7 @@ async fn change_of_a_group_in_a_partition_that_is_down_is_retryable() {
     let dir = std::env::temp_dir().join(format!("tiebeam-errors-group-{}", std::process::id()));
     let mut nodes = Vec::new();
     for node in lay_out(&dir, 3, 0, "") {
-        nodes.push(Node::start(Config::read(Some(&node.config)).unwrap(), Vec::new()).await.unwrap());
+        nodes.push(Node::builder().config_file(&node.config).start().await.unwrap());
     }
     let orders =
         NewTopic { name: "orders".to_owned(), partitions: 2, replicas: Some(1), retention: Retention::default() };
@@ -125,7 +124,7 @@ async fn change_of_a_group_in_a_partition_that_is_down_is_retryable() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn oversized_http_requests_get_no_status_that_invites_a_retry() {
-    let node = Node::in_memory().await.unwrap();
+    let node = Node::builder().in_memory().start().await.unwrap();
     let text = "x".repeat(2 << 20);
     let instance = format!(r#"{{"address": "127.0.0.1:80", "metadata": {{"notes": "{text}"}}}}"#);
     for (path, body, status) in [
@@ -166,8 +165,8 @@ const LENGTH: Function<String, usize> = Function::new("length");
 #[tokio::test(flavor = "multi_thread")]
 async fn oversized_message_to_another_node_is_no_lost_connection() {
     let dir = std::env::temp_dir().join(format!("tiebeam-errors-{}", std::process::id()));
-    let first = Node::embedded(&dir).await.unwrap();
-    let second = Node::join_embedded(&dir).await.unwrap();
+    let first = Node::builder().dir(&dir).start().await.unwrap();
+    let second = Node::builder().join(&dir).start().await.unwrap();
     let there = first.handle();
     let here = second.handle();
     let node = there.cluster().node();

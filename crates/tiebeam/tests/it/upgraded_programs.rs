@@ -1,5 +1,6 @@
 //! Code of release 51780a2 that 1ddd6b3 broke compiles after the change of one line that the manual gives for it.
 #![expect(dead_code, reason = "the code only has to compile")]
+#![expect(deprecated, reason = "the program is an old one")]
 
 use tiebeam::cluster::virtual_actors::VirtualRef;
 use tiebeam::node::kv::message::Command;

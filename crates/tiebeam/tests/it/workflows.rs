@@ -7,14 +7,14 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use tiebeam::node::Identity;
 use tiebeam::node::ca::Authority;
 use tiebeam::node::wire::Role;
-use tiebeam::node::{Config, Identity};
 use tiebeam::workflow::{
     Permanent, Query, Refusal, Registry, ResultError, Search, Signal, StartError, Started, Status, StepError, TestKit,
     Wf, Workflow, WorkflowError,
 };
-use tiebeam::{Handle, Node, NodeId, Program, ProgramError, workflow};
+use tiebeam::{Handle, Node, NodeId, ProgramError, workflow};
 use tiebeam_testkit::lay_out;
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
@@ -267,10 +267,11 @@ async fn changed_note(wf: Wf, _: String, node: Handle) -> Result<(), WorkflowErr
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[expect(deprecated, reason = "only the former `Program` returns the error of a run")]
 async fn program_replays_the_instances_of_a_cluster_without_changing_it() {
     let dir = std::env::temp_dir().join(format!("tiebeam-replay-{}", std::process::id()));
     let core = lay_out(&dir, 1, 0, "[apps.note]\n").remove(0);
-    let node = Node::start(Config::read(Some(&core.config)).unwrap(), vec![Arc::new(NOTE)]).await.unwrap();
+    let node = Node::builder().app(NOTE).config_file(&core.config).start().await.unwrap();
     let note = node.handle().workflows().start(&NOTE, "n", &"hello".to_owned()).await.unwrap();
     while note.query(&SEAT).await.unwrap().is_none() {
         tiebeam_world::sleep(Duration::from_millis(10)).await;
@@ -279,8 +280,9 @@ async fn program_replays_the_instances_of_a_cluster_without_changing_it() {
     let ca = dir.join("ca");
     let admin = Identity { node: NodeId(0), name: "admin".to_owned(), role: Role::Admin, cluster: "local".to_owned() };
     Authority::load(&ca).unwrap().issue(admin).unwrap().write(&ca).unwrap();
-    let program = || Program::with_args(["replay", "--to", &core.quic.to_string(), "--dir", ca.to_str().unwrap()]);
-    let run = async |program: Program| tiebeam_world::blocking(|| program.try_run()).await.unwrap();
+    let program =
+        || tiebeam::Program::with_args(["replay", "--to", &core.quic.to_string(), "--dir", ca.to_str().unwrap()]);
+    let run = async |program: tiebeam::Program| tiebeam_world::blocking(|| program.try_run()).await.unwrap();
     std::fs::write(ca.join("cookie"), "the cookie of another cluster").unwrap();
     assert!(matches!(run(program().app(NOTE)).await, Err(ProgramError::Replay(_))));
     std::fs::copy(dir.join("cookie"), ca.join("cookie")).unwrap();

@@ -40,6 +40,8 @@ pub(super) struct Module {
     /// A name has several bindings if it also stands for a function or a macro.
     pub(super) names: BTreeMap<String, Vec<Binding>>,
     pub(super) globs: Vec<Binding>,
+    /// The public functions, constants, macros and type aliases, which no path leads through.
+    pub(super) values: BTreeMap<String, Conditions>,
 }
 
 /// A definition, an import or a type alias.
@@ -99,7 +101,7 @@ impl Modules {
     fn add_module(&mut self, parent: Option<ModuleId>) -> ModuleId {
         let id = self.modules.len();
         let root = parent.map_or(id, |parent| self.modules[parent].root);
-        self.modules.push(Module { root, parent, names: BTreeMap::new(), globs: Vec::new() });
+        self.modules.push(Module { root, parent, names: BTreeMap::new(), globs: Vec::new(), values: BTreeMap::new() });
         id
     }
 
@@ -122,13 +124,21 @@ impl Modules {
                 syn::Item::Type(item) => self.read_alias(source.module, &item),
                 syn::Item::Trait(item) => self.bind_other(source.module, &item.ident, &item.vis, &item.attrs),
                 syn::Item::Macro(item) => self.read_macro(source, &item),
+                syn::Item::Fn(item) => self.bind_value(source.module, &item.sig.ident, &item.vis, &item.attrs),
+                syn::Item::Const(item) => self.bind_value(source.module, &item.ident, &item.vis, &item.attrs),
+                syn::Item::Static(item) => self.bind_value(source.module, &item.ident, &item.vis, &item.attrs),
                 _ => {}
             }
         }
     }
 
     fn read_macro(&mut self, source: &Source<'_>, item: &syn::ItemMacro) {
-        if segments(&item.mac.path).last().is_some_and(|name| MACROS_OF_OPEN_STRUCTS.contains(&name.as_str())) {
+        if let Some(name) = &item.ident {
+            if item.attrs.iter().any(|attribute| attribute.path().is_ident("macro_export")) {
+                let root = self.modules[source.module].root;
+                self.bind_value(root, name, &Visibility::Public(Default::default()), &item.attrs);
+            }
+        } else if segments(&item.mac.path).last().is_some_and(|name| MACROS_OF_OPEN_STRUCTS.contains(&name.as_str())) {
             let tokens: Vec<TokenTree> = item.mac.tokens.clone().into_iter().collect();
             // Each name follows its documentation.
             for window in tokens.windows(3) {
@@ -162,6 +172,8 @@ impl Modules {
     }
 
     fn read_alias(&mut self, module: ModuleId, item: &syn::ItemType) {
+        self.bind_value(module, &item.ident, &item.vis, &item.attrs);
+
         let syn::Type::Path(aliased) = &*item.ty else { return };
         let Some(mut binding) = Binding::new(Target::Path(segments(&aliased.path)), &item.vis, &item.attrs) else {
             return;
@@ -204,6 +216,12 @@ impl Modules {
         self.bind(module, name, Binding::new(Target::Item(Item::Other(self.other_count)), visibility, attributes));
     }
 
+    fn bind_value(&mut self, module: ModuleId, name: &Ident, visibility: &Visibility, attributes: &[Attribute]) {
+        if let (Visibility::Public(_), Some(conditions)) = (visibility, Conditions::of(attributes)) {
+            self.modules[module].values.insert(name.to_string(), conditions);
+        }
+    }
+
     fn bind(&mut self, module: ModuleId, name: &Ident, binding: Option<Binding>) {
         self.modules[module].names.entry(name.to_string()).or_default().extend(binding);
     }
@@ -212,7 +230,15 @@ impl Modules {
 impl Binding {
     /// Returns `None` for an item that only tests have.
     fn new(target: Target, visibility: &Visibility, attributes: &[Attribute]) -> Option<Self> {
-        let mut conditions = Conditions::default();
+        let conditions = Conditions::of(attributes)?;
+        Some(Self { target, is_public: matches!(visibility, Visibility::Public(_)), conditions })
+    }
+}
+
+impl Conditions {
+    /// Returns `None` for an item that only tests have.
+    fn of(attributes: &[Attribute]) -> Option<Self> {
+        let mut conditions = Self::default();
         for list in attributes.iter().filter_map(|attribute| attribute.meta.require_list().ok()) {
             let arguments = list.tokens.to_string();
             if list.path.is_ident("doc") {
@@ -226,11 +252,9 @@ impl Binding {
                 conditions.features.extend(feature);
             }
         }
-        Some(Self { target, is_public: matches!(visibility, Visibility::Public(_)), conditions })
+        Some(conditions)
     }
-}
 
-impl Conditions {
     pub(super) fn add(&mut self, other: &Self) {
         self.features.extend(other.features.iter().cloned());
         self.is_hidden |= other.is_hidden;
