@@ -191,7 +191,7 @@ fn redact_value(redactor: &Redactor, value: &Value) -> Value {
     match value {
         Value::String(text) => redactor.redact(text).into(),
         Value::Array(items) => items.iter().map(|item| redact_value(redactor, item)).collect::<Vec<_>>().into(),
-        Value::Object(fields) => {
+        Value::Object(fields) if !fields.is_number() => {
             let redacted =
                 fields.iter().map(|(name, value)| (redactor.redact(name).into(), redact_value(redactor, value)));
             redacted.collect::<Fields>().into()

@@ -1,3 +1,4 @@
+mod input_and_payload;
 mod result;
 
 use std::collections::BTreeMap;
@@ -7,6 +8,8 @@ use std::str::FromStr;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+
+pub use self::input_and_payload::InputAndPayload;
 
 /// An instance of a workflow.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -165,7 +168,7 @@ pub struct WorkflowEvent {
     pub event: String,
     /// The state or step that it happened to; empty if it happened to the whole instance.
     pub name: String,
-    /// Details of the event, as an object.
+    /// Details of the event, as an object. A number that a double would round is a string.
     pub details: Value,
 }
 
@@ -291,17 +294,6 @@ impl fmt::Display for WaitView {
     }
 }
 
-/// The values of a signal that starts its instance if necessary.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-#[non_exhaustive]
-pub struct InputAndPayload {
-    /// The input of the instance, if it is started.
-    pub input: Value,
-    /// The payload of the signal.
-    pub payload: Value,
-}
-
 /// An answer that a workflow's code has set.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct AnswerView {
@@ -337,6 +329,17 @@ mod tests {
         for text in ["", "a", "a=", "=b", "a=b,", "a=1,a=2"] {
             assert!(text.parse::<AttributeFilter>().is_err(), "{text}");
         }
+    }
+
+    #[test]
+    fn result_as_a_value_keeps_long_numbers_and_takes_one_line() {
+        let given = serde_json::json!({
+            "id": "a", "definition": "b", "status": "completed", "attempts": 0, "error": "",
+            "result": "[\r\n25000000000000000001]",
+        });
+        let view: WorkflowView = serde_json::from_value(given).unwrap();
+        let written = serde_json::to_string(&view).unwrap();
+        assert!(written.contains(r#""result_json":[25000000000000000001]"#), "{written}");
     }
 
     #[test]

@@ -3,7 +3,7 @@
 use maud::{Markup, Render, html};
 use tiebeam_api::{ClusterView, LossView};
 
-use crate::ordered_json::OrderedJson;
+use crate::indent::indent;
 
 /// The maximum number of characters of a value in a table; the value's own page shows all of it.
 const EXCERPT_MAX: usize = 120;
@@ -202,8 +202,8 @@ pub fn data(bytes: &[u8]) -> Markup {
 /// Indents JSON; other text stays as it is.
 pub fn pretty(text: &str) -> String {
     let is_nested = text.trim_start().starts_with(['{', '[']);
-    let json = if is_nested { serde_json::from_str::<OrderedJson>(text).ok() } else { None };
-    json.and_then(|json| serde_json::to_string_pretty(&json).ok()).unwrap_or_else(|| text.to_owned())
+    let indented = if is_nested { indent(text) } else { None };
+    indented.unwrap_or_else(|| text.to_owned())
 }
 
 /// Names of nodes by id.

@@ -38,6 +38,7 @@ mod frame;
 pub mod graph_layout;
 pub mod health;
 pub mod history;
+mod indent;
 mod kinds;
 mod live;
 mod ordered_json;

@@ -29,12 +29,12 @@ fn fingerprint(value: &Value) -> u64 {
     match value {
         Value::Null => 0,
         Value::Bool(value) => hash(value),
-        Value::Number(number) => hash(&number.as_f64().map(|number| (number + 0.0).to_bits())),
         Value::String(text) => hash(text),
         Value::Array(items) => items.iter().fold(1, |before, item| hash(&(before, fingerprint(item)))),
-        Value::Object(fields) => {
+        Value::Object(fields) if !fields.is_number() => {
             fields.iter().map(|(key, value)| hash(&(key, fingerprint(value)))).fold(2, u64::wrapping_add)
         }
+        Value::Number(_) | Value::Object(_) => hash(&value.as_f64().map(|number| (number + 0.0).to_bits())),
     }
 }
 

@@ -151,7 +151,7 @@ impl Argument {
                 path.find_counted(scope, work).map_err(|error| CallError::Path { path: path.text().to_owned(), error })
             }
             Self::Call(call) => call.evaluate_counted(scope, random, work),
-            Self::Literal(value) => Ok(value.clone()),
+            Self::Literal(value) => Ok(work.long_numbers.apply(value.clone())),
             Self::Text(text) => Ok(functions::unescape(text).into()),
         }
     }

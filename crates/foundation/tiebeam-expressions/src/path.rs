@@ -171,7 +171,7 @@ impl Path {
         budget.count_work(found.as_str().map_or(0, str::len))?;
         Ok(match &found {
             Value::Array(items) => items.len().into(),
-            Value::Object(fields) => fields.len().into(),
+            Value::Object(fields) if !fields.is_number() => fields.len().into(),
             Value::String(text) => text.chars().count().into(),
             _ => Value::Null,
         })
@@ -202,8 +202,8 @@ fn find_one<'a>(segments: &[Segment], root: &'a Value) -> Result<&'a Value, Path
     let mut value = root;
     for (done, segment) in segments.iter().enumerate() {
         let next = match (segment, value) {
-            (Segment::Name(name), Value::Object(fields)) => fields.get(name),
-            (Segment::Name(name), Value::Array(_) | Value::String(_) | Value::Number(_) | Value::Bool(_)) => {
+            (Segment::Name(name), Value::Object(fields)) if !fields.is_number() => fields.get(name),
+            (Segment::Name(name), _) if !matches!(value, Value::Null) => {
                 let property = name.to_string();
                 let path = normalized(&segments[..done]);
                 return Err(PathError::NotAnObject { property, path, found: value.kind() });
@@ -229,7 +229,7 @@ fn put(segments: &[Segment], done: usize, root: Value, value: Value) -> Result<V
     let Some(segment) = segments.get(done) else { return Ok(value) };
 
     match (segment, root) {
-        (Segment::Name(name), Value::Object(fields)) => {
+        (Segment::Name(name), Value::Object(fields)) if !fields.is_number() => {
             let mut fields = fields.into_fields();
             let below = fields.get_mut(name).map_or_else(Value::empty_object, std::mem::take);
             fields.insert(Arc::clone(name), put(segments, done + 1, below, value)?);
@@ -358,12 +358,8 @@ impl Search<'_, '_> {
                 }
                 Ok(())
             }
-            (Segment::Filter(filter), Value::Object(_)) => {
-                if filter.accepts(value, self.root, self.budget)? {
-                    self.visit(rest, value)
-                } else {
-                    Ok(())
-                }
+            (Segment::Filter(filter), Value::Object(fields)) if !fields.is_number() => {
+                if filter.accepts(value, self.root, self.budget)? { self.visit(rest, value) } else { Ok(()) }
             }
             (Segment::Descend, _) => {
                 self.visit(rest, value)?;

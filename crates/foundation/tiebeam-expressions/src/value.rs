@@ -1,16 +1,18 @@
 //! JSON values whose copies are cheap and whose objects keep the order of their keys.
 
+mod long_number;
 mod size;
 
 use std::fmt;
 use std::ops::Deref;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use indexmap::IndexMap;
-use serde::de::{self, Deserialize, Deserializer, MapAccess, SeqAccess, Visitor};
+use serde::de::{self, Deserialize, DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor};
 use serde::ser::{Serialize, Serializer};
 use serde_json::Number;
 
+use self::long_number::{CutNumbers, LongNumber};
 #[doc(hidden)]
 pub use self::size::FIELD_BYTES;
 use self::size::fields_bytes;
@@ -21,6 +23,9 @@ use crate::limits::NESTING_MAX;
 ///
 /// Clones share their arrays, objects and strings. Objects keep the order of their keys, which the results of
 /// `States.JsonToString` and of JSONata show. Numbers are equal if their values are: `1` equals `1.0`.
+///
+/// A number that would be rounded keeps its text, and is a [long number](Value::as_long_number). All methods treat it
+/// as a number, but a pattern finds it in [`Value::Object`], since this enum can't get another variant.
 #[derive(Clone, Debug, Default)]
 pub enum Value {
     /// `null`.
@@ -34,7 +39,7 @@ pub enum Value {
     String(Arc<str>),
     /// An array.
     Array(Array),
-    /// An object.
+    /// An object, or a long number if [`Object::is_number`] says so.
     Object(Object),
 }
 
@@ -47,7 +52,46 @@ pub struct Array(Arc<Nested<Vec<Value>>>);
 
 /// An object.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Object(Arc<Nested<Fields>>);
+pub struct Object(Content);
+
+#[derive(Clone, Debug, PartialEq)]
+enum Content {
+    Fields(Arc<Nested<Fields>>),
+    Number(Arc<LongNumber>),
+}
+
+/// The treatment of long numbers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum LongNumbers {
+    /// They keep their text.
+    Kept,
+    /// They become the nearest double, if there is one.
+    Rounded,
+    /// They become strings, for types that can't hold them, such as `serde_json::Value`.
+    Quoted,
+}
+
+impl LongNumbers {
+    /// Treats all long numbers within `value`.
+    #[must_use]
+    pub fn apply(self, value: Value) -> Value {
+        if self == Self::Kept || !value.has_long_number() {
+            return value;
+        }
+        match &value {
+            Value::Object(Object(Content::Number(number))) if self == Self::Quoted => number.text().into(),
+            Value::Object(Object(Content::Number(number))) => {
+                Number::from_f64(number.nearest).map_or(value, Value::Number)
+            }
+            Value::Object(fields) => {
+                Value::object(fields.iter().map(|(key, field)| (Arc::clone(key), self.apply(field.clone()))))
+            }
+            Value::Array(items) => items.iter().map(|item| self.apply(item.clone())).collect::<Vec<_>>().into(),
+            _ => value,
+        }
+    }
+}
 
 #[derive(Clone, Debug)]
 struct Nested<T> {
@@ -76,13 +120,22 @@ impl Array {
 impl Object {
     /// Returns whether both share one object, which is more than being equal.
     pub(crate) fn is_same(&self, other: &Self) -> bool {
-        Arc::ptr_eq(&self.0, &other.0)
+        matches!((&self.0, &other.0), (Content::Fields(a), Content::Fields(b)) if Arc::ptr_eq(a, b))
+    }
+
+    /// Returns whether this stands for a [long number](Value::as_long_number). Then it has no fields.
+    #[must_use]
+    pub const fn is_number(&self) -> bool {
+        matches!(self.0, Content::Number(_))
     }
 
     /// Returns the fields. Copies them only if other values share them.
     #[must_use]
     pub fn into_fields(self) -> Fields {
-        Arc::unwrap_or_clone(self.0).items
+        match self.0 {
+            Content::Fields(fields) => Arc::unwrap_or_clone(fields).items,
+            Content::Number(_) => Fields::new(),
+        }
     }
 }
 
@@ -98,7 +151,11 @@ impl Deref for Object {
     type Target = Fields;
 
     fn deref(&self) -> &Fields {
-        &self.0.items
+        static NO_FIELDS: LazyLock<Fields> = LazyLock::new(Fields::new);
+        match &self.0 {
+            Content::Fields(fields) => &fields.items,
+            Content::Number(_) => &NO_FIELDS,
+        }
     }
 }
 
@@ -112,21 +169,36 @@ impl From<Vec<Value>> for Array {
 impl From<Fields> for Object {
     fn from(items: Fields) -> Self {
         let levels = 1 + items.values().map(Value::levels).max().unwrap_or(0);
-        Self(Arc::new(Nested { bytes: fields_bytes(&items), items, levels }))
+        Self(Content::Fields(Arc::new(Nested { bytes: fields_bytes(&items), items, levels })))
     }
 }
 
 impl Value {
-    /// Reads a value from JSON text.
+    /// Reads a value from JSON text. Unlike [`Deserialize`], this keeps long numbers.
     ///
     /// # Errors
     /// If the text is not JSON, or has more than [`NESTING_MAX`] levels.
     pub fn parse(text: &str) -> Result<Self, serde_json::Error> {
-        let value: Self = serde_json::from_str(text)?;
+        let (text, mut cut) = CutNumbers::cut(text);
+        let mut reader = serde_json::Deserializer::from_str(&text);
+        let value = ValueVisitor(&mut cut).deserialize(&mut reader)?;
+        reader.end()?;
+
         if value.levels() > NESTING_MAX {
             return Err(de::Error::custom(format_args!("more than {NESTING_MAX} levels of arrays and objects")));
         }
         Ok(value)
+    }
+
+    /// Makes a long number, if `text` is a number of JSON.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn long_number(text: &str) -> Option<Self> {
+        LongNumber::new(text).map(Self::from_long)
+    }
+
+    fn from_long(number: LongNumber) -> Self {
+        Self::Object(Object(Content::Number(Arc::new(number))))
     }
 
     /// An empty object.
@@ -145,7 +217,7 @@ impl Value {
     pub fn levels(&self) -> usize {
         match self {
             Self::Array(array) => array.0.levels,
-            Self::Object(object) => object.0.levels,
+            Self::Object(Object(Content::Fields(fields))) => fields.levels,
             _ => 0,
         }
     }
@@ -154,7 +226,7 @@ impl Value {
     #[must_use]
     pub fn get(&self, key: &str) -> Option<&Self> {
         match self {
-            Self::Object(object) => object.0.items.get(key),
+            Self::Object(object) => object.get(key),
             _ => None,
         }
     }
@@ -190,16 +262,34 @@ impl Value {
     #[must_use]
     pub fn as_object(&self) -> Option<&Fields> {
         match self {
-            Self::Object(object) => Some(object),
+            Self::Object(object) if !object.is_number() => Some(object),
             _ => None,
         }
     }
 
-    /// The number, if this is one.
+    /// The text, if this is a number that is too long for a 64-bit integer and for a double.
+    #[must_use]
+    pub fn as_long_number(&self) -> Option<&str> {
+        match self {
+            Self::Object(Object(Content::Number(number))) => Some(number.text()),
+            _ => None,
+        }
+    }
+
+    fn has_long_number(&self) -> bool {
+        match self {
+            Self::Array(items) => items.iter().any(Self::has_long_number),
+            Self::Object(object) => object.is_number() || object.values().any(Self::has_long_number),
+            _ => false,
+        }
+    }
+
+    /// The number as the nearest double, if this is one.
     #[must_use]
     pub fn as_f64(&self) -> Option<f64> {
         match self {
             Self::Number(number) => number.as_f64(),
+            Self::Object(Object(Content::Number(number))) => Some(number.nearest),
             _ => None,
         }
     }
@@ -209,7 +299,7 @@ impl Value {
     pub fn as_i64(&self) -> Option<i64> {
         match self {
             Self::Number(number) => number.as_i64().or_else(|| whole(number.as_f64()?)),
-            _ => None,
+            _ => whole(self.as_f64()?),
         }
     }
 
@@ -222,6 +312,7 @@ impl Value {
             Self::Number(_) => "number",
             Self::String(_) => "string",
             Self::Array(_) => "array",
+            Self::Object(object) if object.is_number() => "number",
             Self::Object(_) => "object",
         }
     }
@@ -264,6 +355,8 @@ impl PartialEq for Value {
             (Self::String(a), Self::String(b)) => a == b,
             (Self::Array(a), Self::Array(b)) => a == b,
             (Self::Object(a), Self::Object(b)) => a == b,
+            // The literals of expressions are doubles, and must equal the long numbers that are written like them.
+            (Self::Number(_), Self::Object(_)) | (Self::Object(_), Self::Number(_)) => self.as_f64() == other.as_f64(),
             _ => false,
         }
     }
@@ -355,6 +448,7 @@ impl Serialize for Value {
             Self::Number(value) => value.serialize(serializer),
             Self::String(value) => serializer.serialize_str(value),
             Self::Array(array) => serializer.collect_seq(array.iter()),
+            Self::Object(Object(Content::Number(number))) => number.serialize(serializer),
             Self::Object(object) => serializer.collect_map(object.iter().map(|(key, value)| (&**key, value))),
         }
     }
@@ -362,13 +456,31 @@ impl Serialize for Value {
 
 impl<'de> Deserialize<'de> for Value {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_any(ValueVisitor)
+        ValueVisitor(&mut CutNumbers::default()).deserialize(deserializer)
     }
 }
 
-struct ValueVisitor;
+/// Builds a value, and puts the numbers back that were cut out of its text.
+struct ValueVisitor<'a>(&'a mut CutNumbers);
 
-impl<'de> Visitor<'de> for ValueVisitor {
+impl ValueVisitor<'_> {
+    fn number(self, read: Option<Number>) -> Value {
+        match self.0.pass() {
+            Some(long) => Value::from_long(long),
+            None => read.map_or(Value::Null, Value::Number),
+        }
+    }
+}
+
+impl<'de> DeserializeSeed<'de> for ValueVisitor<'_> {
+    type Value = Value;
+
+    fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<Value, D::Error> {
+        deserializer.deserialize_any(self)
+    }
+}
+
+impl<'de> Visitor<'de> for ValueVisitor<'_> {
     type Value = Value;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -384,15 +496,15 @@ impl<'de> Visitor<'de> for ValueVisitor {
     }
 
     fn visit_i64<E>(self, value: i64) -> Result<Value, E> {
-        Ok(Value::Number(value.into()))
+        Ok(self.number(Some(value.into())))
     }
 
     fn visit_u64<E>(self, value: u64) -> Result<Value, E> {
-        Ok(Value::Number(value.into()))
+        Ok(self.number(Some(value.into())))
     }
 
     fn visit_f64<E>(self, value: f64) -> Result<Value, E> {
-        Ok(Number::from_f64(value).map_or(Value::Null, Value::Number))
+        Ok(self.number(Number::from_f64(value)))
     }
 
     fn visit_str<E>(self, value: &str) -> Result<Value, E> {
@@ -401,7 +513,7 @@ impl<'de> Visitor<'de> for ValueVisitor {
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut access: A) -> Result<Value, A::Error> {
         let mut items = Vec::new();
-        while let Some(item) = access.next_element()? {
+        while let Some(item) = access.next_element_seed(ValueVisitor(self.0))? {
             items.push(item);
         }
         Ok(items.into())
@@ -409,8 +521,8 @@ impl<'de> Visitor<'de> for ValueVisitor {
 
     fn visit_map<A: MapAccess<'de>>(self, mut access: A) -> Result<Value, A::Error> {
         let mut fields = Fields::new();
-        while let Some((key, value)) = access.next_entry::<String, Value>()? {
-            fields.insert(key.into(), value);
+        while let Some(key) = access.next_key::<String>()? {
+            fields.insert(key.into(), access.next_value_seed(ValueVisitor(self.0))?);
         }
         Ok(fields.into())
     }
@@ -424,6 +536,52 @@ mod tests {
     fn keys_keep_their_order_and_numbers_their_form() {
         let text = r#"{"z":1,"a":[1.5,-2,18446744073709551615,1.0],"m":{"b":null,"a":"\u00e9\n"}}"#;
         assert_eq!(Value::parse(text).unwrap().to_string(), text.replace("\\u00e9", "é"));
+    }
+
+    #[test]
+    fn long_numbers_keep_their_text() {
+        let huge = "9".repeat(10_000);
+        for long in
+            ["25000000000000000001", "-100000000000000000000", "12345678.123456789012", "1e-400", "1e400", &huge]
+        {
+            let text = format!(r#"{{"a\"1":[1,-2.5,"3\\",{long},4],"{long}":{long},"c":true}}"#);
+            let value = Value::parse(&text).unwrap();
+            assert_eq!(value.to_string(), text);
+            assert_eq!(value.get(long).and_then(Value::as_long_number), Some(long));
+        }
+    }
+
+    #[test]
+    fn numbers_that_a_double_or_an_integer_holds_are_not_long() {
+        for text in ["0.30000000000000004", "-9223372036854775808", "1.50", "1e3"] {
+            assert!(matches!(Value::parse(text), Ok(Value::Number(_))), "{text}");
+        }
+    }
+
+    #[test]
+    fn long_number_hides_no_error_and_moves_none() {
+        for text in ["025000000000000000001", "25000000000000000001.", "25000000000000000001-1"] {
+            assert!(Value::parse(text).is_err(), "{text}");
+        }
+        assert_eq!(Value::parse("[25000000000000000001,x]").unwrap_err().column(), 23);
+    }
+
+    #[test]
+    fn long_numbers_are_equal_by_all_their_digits() {
+        let parse = |text| Value::parse(text).unwrap();
+        assert_eq!(parse("25000000000000000001"), parse("2.50000000000000000010e19"));
+        assert_ne!(parse("25000000000000000001"), parse("25000000000000000002"));
+        assert_ne!(parse("25000000000000000001"), parse("{}"));
+    }
+
+    #[test]
+    fn long_numbers_are_rounded_as_serde_does_or_quoted() {
+        let text = r#"{"a":[25000000000000000001,1.00000000000000000001,2]}"#;
+        let value = Value::parse(text).unwrap();
+        let by_serde: Value = serde_json::from_str(text).unwrap();
+        assert_eq!(LongNumbers::Rounded.apply(value.clone()).to_string(), by_serde.to_string());
+        let quoted = r#"{"a":["25000000000000000001","1.00000000000000000001",2]}"#;
+        assert_eq!(LongNumbers::Quoted.apply(value).to_string(), quoted);
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! Counts the work of expressions, so that it ends at the same point on every node.
 
 use crate::limits::WORK_BYTES_MAX;
+use crate::value::LongNumbers;
 
 /// The work that one step of an expression counts as, in bytes.
 pub(crate) const STEP_BYTES: usize = 64;
@@ -10,6 +11,8 @@ pub(crate) const STEP_BYTES: usize = 64;
 pub struct Work {
     bytes: usize,
     bytes_max: usize,
+    /// Applies to the JSON that expressions parse. Like the limit, it must be the same in a replay.
+    pub long_numbers: LongNumbers,
 }
 
 /// The work has exceeded this many bytes.
@@ -25,7 +28,14 @@ impl Default for Work {
 
 impl Work {
     pub(crate) const fn new(bytes_max: usize) -> Self {
-        Self { bytes: 0, bytes_max }
+        Self { bytes: 0, bytes_max, long_numbers: LongNumbers::Kept }
+    }
+
+    /// Sets the treatment of long numbers. By default they are kept.
+    #[must_use]
+    pub const fn with_long_numbers(mut self, long_numbers: LongNumbers) -> Self {
+        self.long_numbers = long_numbers;
+        self
     }
 
     /// Counts `bytes` of work before it is done.

@@ -62,7 +62,7 @@ pub(crate) fn nested(parameters: &Value, format: ArrayFormat) -> Result<String, 
 
 fn push_nested(text: &mut String, name: &str, value: &Value, format: ArrayFormat) -> Result<(), RequestError> {
     match value {
-        Value::Object(fields) => {
+        Value::Object(fields) if !fields.is_number() => {
             fields.iter().try_for_each(|(field, value)| push_nested(text, &format!("{name}[{field}]"), value, format))
         }
         Value::Array(items) if format == ArrayFormat::Commas => {

@@ -111,6 +111,7 @@ fn body(value: &Value, format: Option<ArrayFormat>, headers: &mut HeaderMap) -> 
 
     let media_type = content::media_type(headers).unwrap_or_default();
     let text = match (value, format) {
+        _ if value.as_long_number().is_some() => value.to_string(),
         (Value::Object(_), Some(format)) => form::nested(value, format)?,
         (Value::Object(_), None) if media_type == "application/x-www-form-urlencoded" => form::flat(value)?,
         // Only with its quotation marks is this text the JSON that the header announces.

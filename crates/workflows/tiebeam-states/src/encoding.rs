@@ -352,7 +352,7 @@ fn shared_address(value: &Value) -> Option<usize> {
     match value {
         Value::String(text) if text.len() >= SHARED_TEXT_BYTES => Some(text.as_bytes().as_ptr().addr()),
         Value::Array(items) if !items.is_empty() => Some(items.as_ptr().addr()),
-        Value::Object(fields) => Some(std::ptr::from_ref::<Fields>(fields).addr()),
+        Value::Object(fields) if !fields.is_number() => Some(std::ptr::from_ref::<Fields>(fields).addr()),
         _ => None,
     }
 }
@@ -376,6 +376,7 @@ impl Encoded for Value {
                 to.put(&tag::ARRAY);
                 to.put_all(items.iter());
             }
+            Self::Object(object) if object.is_number() => to.put(&(tag::NUMBER, self.to_string())),
             Self::Object(fields) => {
                 to.put(&tag::OBJECT);
                 to.put::<Fields>(fields);
@@ -391,7 +392,7 @@ impl Encoded for Value {
         let value = match from.take::<u64>()? {
             tag::NULL => Self::Null,
             tag::BOOL => Self::Bool(from.take()?),
-            tag::NUMBER => Self::Number(from.take_text()?.parse().ok()?),
+            tag::NUMBER => Self::parse(from.take_text()?).ok().filter(|number| number.as_f64().is_some())?,
             tag::TEXT => from.take_text()?.into(),
             tag::ARRAY => from.take::<Vec<Self>>()?.into(),
             tag::OBJECT => from.take::<Fields>()?.into(),

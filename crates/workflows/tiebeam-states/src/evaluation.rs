@@ -13,7 +13,7 @@ use crate::jsonata;
 use crate::limits::{PAYLOAD_BYTES_MAX, VALUE_BYTES_MAX};
 use crate::path::{Path, PathError, Scope};
 use crate::random::Random;
-use crate::value::{FIELD_BYTES, Fields, Value, whole};
+use crate::value::{FIELD_BYTES, Fields, Value};
 
 /// The values that the expressions of one state can read.
 pub(crate) struct ExpressionScope<'a> {
@@ -93,7 +93,7 @@ impl ExpressionScope<'_> {
         self.created_bytes += FIELD_BYTES;
 
         let value = match template {
-            Template::Literal(value) => value.clone(),
+            Template::Literal(value) => self.work.long_numbers.apply(value.clone()),
             Template::Source { field, source } => self.source(source, input, field)?,
             Template::Jsonata(expression) => self.jsonata(expression, field)?,
             Template::Array(parts) => {
@@ -151,7 +151,7 @@ impl ExpressionScope<'_> {
     /// As [`ExpressionScope::operand`], for a caller that limits the parts of the value itself.
     pub(crate) fn operand_of_any_size(&mut self, operand: &Operand, input: &Value) -> Result<Value, Failure> {
         match &operand.value {
-            OperandValue::Literal(value) => Ok(value.clone()),
+            OperandValue::Literal(value) => Ok(self.work.long_numbers.apply(value.clone())),
             OperandValue::Source(source) => self.source(source, input, operand.field),
             OperandValue::Jsonata(expression) => self.jsonata(expression, operand.field),
         }
@@ -354,9 +354,8 @@ pub(crate) fn wait_seconds(operand: &Operand, value: &Value) -> Result<u64, Fail
     let fault =
         |what: &str| Failure::runtime(format!("The {} parameter {what}: {path} == {}", operand.field, quoted(value)));
     let seconds = match value {
-        Value::Number(number) if !number.is_f64() || number.as_f64().and_then(whole).is_some() => value.as_i64(),
         Value::String(text) => text.parse().ok(),
-        _ => None,
+        other => other.as_i64(),
     };
     let seconds = seconds.ok_or_else(|| fault("cannot be parsed as a long value"))?;
     u64::try_from(seconds).map_err(|_| fault("references a negative value"))

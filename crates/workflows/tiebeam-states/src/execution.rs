@@ -196,7 +196,7 @@ impl Execution {
     /// returns false before the next event. This lets a caller pause between states.
     pub fn receive(&mut self, now_ms: i64, event: Event) {
         self.now_ms = self.now_ms.max(now_ms);
-        match (self.phase, event) {
+        match (self.phase, event.with_long_numbers(self.revision.long_numbers())) {
             (Phase::Waiting, Event::Started { input }) => self.start(input),
             (Phase::Running, event) => self.handle_while_running(event),
             (Phase::Compensating, event) => self.handle_while_compensating(event),

@@ -24,7 +24,7 @@ pub(crate) fn of_file(content: Value, config: &ReaderConfig, revision: Revision)
     if is_csv && !config.csv_first_row && config.csv_headers.is_empty() && revision > Revision::First {
         return Err(ReadError::NoHeaders);
     }
-    of_value(read(content, config)?, config)
+    of_value(revision.long_numbers().apply(read(content, config)?), config)
 }
 
 fn pointer_steps(config: &ReaderConfig) -> Vec<String> {
@@ -40,7 +40,7 @@ fn of_value(mut items: Value, config: &ReaderConfig) -> Result<Vec<Item>, ReadEr
     }
     match items {
         Value::Array(items) => Ok(items.into_items().into_iter().map(|item| (None, item)).collect()),
-        Value::Object(fields) if config.items_pointer.is_some() => {
+        Value::Object(fields) if config.items_pointer.is_some() && !fields.is_number() => {
             Ok(fields.into_fields().into_iter().map(|(key, item)| (Some(key), item)).collect())
         }
         _ => Err(ReadError::NotIterable),

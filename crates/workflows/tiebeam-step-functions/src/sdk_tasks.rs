@@ -88,7 +88,7 @@ fn with_initial(name: &str, change: fn(&mut str)) -> String {
 fn to_request(value: &Value) -> Value {
     match value {
         Value::Array(items) => items.iter().map(to_request).collect::<Vec<_>>().into(),
-        Value::Object(members) => Value::object(members.iter().map(|(name, member)| {
+        Value::Object(members) if !members.is_number() => Value::object(members.iter().map(|(name, member)| {
             let is_value = JSON_TEXTS.contains(&&**name) && !matches!(member, Value::String(_) | Value::Null);
             let member = if is_value { Value::from(member.to_string()) } else { to_request(member) };
             (with_initial(name, str::make_ascii_lowercase), member)
@@ -100,7 +100,7 @@ fn to_request(value: &Value) -> Value {
 fn to_result(value: &Value) -> Value {
     match value {
         Value::Array(items) => items.iter().map(to_result).collect::<Vec<_>>().into(),
-        Value::Object(members) => Value::object(members.iter().map(|(name, member)| {
+        Value::Object(members) if !members.is_number() => Value::object(members.iter().map(|(name, member)| {
             let is_time = name.ends_with("Date") || &**name == "timestamp";
             let member = match member.as_f64() {
                 Some(seconds) if is_time => Value::from(format_timestamp((seconds * 1_000.0).round() as i64)),

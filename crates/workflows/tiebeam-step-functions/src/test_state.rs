@@ -110,7 +110,7 @@ impl Test {
         let input = self.input.as_deref().map(Value::parse).transpose();
         let object = |name: &str, text: Option<&str>| match text.map(Value::parse) {
             None => Ok(None),
-            Some(Ok(value @ Value::Object(_))) => Ok(Some(value)),
+            Some(Ok(value)) if value.as_object().is_some() => Ok(Some(value)),
             Some(_) => Err(Fault::invalid(format!("{name} must be a JSON object"))),
         };
 

@@ -4,6 +4,7 @@ mod acls;
 mod changes;
 pub(crate) mod definitions;
 mod instances;
+mod json;
 mod map_runs;
 mod problems;
 

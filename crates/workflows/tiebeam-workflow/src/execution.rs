@@ -42,6 +42,9 @@ const SECOND_REVISION_MARK: u64 = u32::from_be_bytes(*b"REV2") as u64;
 /// The same for [`Revision::Third`].
 const THIRD_REVISION_MARK: u64 = u32::from_be_bytes(*b"REV3") as u64;
 
+/// The same for [`Revision::Fourth`].
+const FOURTH_REVISION_MARK: u64 = u32::from_be_bytes(*b"REV4") as u64;
+
 /// An execution and the tasks and timers that it waits for.
 #[derive(Debug)]
 pub(crate) struct ExecutionState {
@@ -209,6 +212,7 @@ impl ExecutionState {
     fn new_execution(&self, seed: [u64; 2]) -> Execution {
         let identity = Identity { seed, ..self.identity.clone() };
         let revision = match seed[1] >> 32 {
+            FOURTH_REVISION_MARK => Revision::Fourth,
             THIRD_REVISION_MARK => Revision::Third,
             SECOND_REVISION_MARK => Revision::Second,
             _ => Revision::First,
@@ -543,7 +547,9 @@ impl ExecutionState {
 
 /// Returns the event that begins an execution. It has the newest rules once all nodes know them.
 pub(crate) fn execution_started(version: ClusterVersion) -> Event {
-    let mark = if version >= ClusterVersion::V4 {
+    let mark = if version >= ClusterVersion::V5 {
+        FOURTH_REVISION_MARK
+    } else if version >= ClusterVersion::V4 {
         THIRD_REVISION_MARK
     } else if version >= ClusterVersion::V3 {
         SECOND_REVISION_MARK
@@ -621,7 +627,9 @@ mod tests {
         assert_eq!(id(Event::ExecutionStarted { seed: [1, 0x5245_5631_0000_0002] }), first);
         assert_eq!(id(Event::ExecutionStarted { seed: [1, 0x5245_5632_0000_0002] }), second);
         assert_eq!([ClusterVersion::V2, ClusterVersion::V3].map(execution_started).map(id), [first, second]);
-        for (version, mark) in [(ClusterVersion::V3, 0x5245_5632), (ClusterVersion::V4, 0x5245_5633)] {
+        for (version, mark) in
+            [(ClusterVersion::V3, 0x5245_5632), (ClusterVersion::V4, 0x5245_5633), (ClusterVersion::V5, 0x5245_5634)]
+        {
             assert!(matches!(execution_started(version), Event::ExecutionStarted { seed } if seed[1] >> 32 == mark));
         }
     }

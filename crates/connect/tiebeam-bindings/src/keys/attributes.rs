@@ -48,7 +48,7 @@ fn normalize(attribute: &Value) -> Result<Value, AttributeError> {
     let (kind, value) = typed.ok_or(AttributeError::NoType)?;
 
     let value = match (kind, value) {
-        ("M", Value::Object(fields)) => normalized(fields)?.into(),
+        ("M", Value::Object(fields)) if !fields.is_number() => normalized(fields)?.into(),
         ("L", Value::Array(items)) => items.iter().map(normalize).collect::<Result<Vec<_>, _>>()?.into(),
         ("SS" | "NS" | "BS", Value::Array(members)) => {
             let members = members.iter().map(|member| scalar(&kind[..1], member)).collect::<Result<Vec<_>, _>>()?;
@@ -65,7 +65,7 @@ fn normalize(attribute: &Value) -> Result<Value, AttributeError> {
 fn scalar(kind: &str, value: &Value) -> Result<Value, AttributeError> {
     let valid = match (kind, value) {
         ("S" | "B", Value::String(_)) | ("BOOL" | "NULL", Value::Bool(_)) => Some(value.clone()),
-        ("N", Value::String(_) | Value::Number(_)) => {
+        ("N", _) if matches!(value.kind(), "string" | "number") => {
             let text = plain_text(value);
             // Very large and very small numbers stay as they are.
             let is_finite = text.parse().is_ok_and(f64::is_finite);

@@ -12,7 +12,7 @@ use crate::distinct::Distinct;
 use crate::hash;
 use crate::limits::{INTRINSIC_ITEMS_MAX, INTRINSIC_TEXT_BYTES_MAX, NESTING_MAX, PAYLOAD_BYTES_MAX, VALUE_BYTES_MAX};
 use crate::random::Random;
-use crate::value::{Fields, ITEM_BYTES, Value};
+use crate::value::{Fields, ITEM_BYTES, LongNumbers, Value};
 use crate::work::Work;
 
 /// An intrinsic function.
@@ -148,7 +148,7 @@ impl Function {
             }
             Self::JsonMerge => match (argument(0), argument(1), argument(2)) {
                 (_, _, Value::Bool(true)) => return Err(FunctionError::DeepMerge),
-                (Value::Object(a), Value::Object(b), Value::Bool(false)) => {
+                (Value::Object(a), Value::Object(b), Value::Bool(false)) if !a.is_number() && !b.is_number() => {
                     let mut merged: Fields = (**a).clone();
                     merged.extend(b.iter().map(|(key, value)| (key.clone(), value.clone())));
                     merged.into()
@@ -168,7 +168,7 @@ impl Function {
             Self::StringSplit => split(text(0)?, text(1)?)?,
             Self::StringToJson => match text(0)?.trim() {
                 "" => Value::Null,
-                text => parse(text)?,
+                text => parse(text, work.long_numbers)?,
             },
             Self::Uuid => random.uuid().into(),
         })
@@ -183,11 +183,11 @@ fn json_text(value: &Value) -> Result<String, FunctionError> {
     value.text_within(VALUE_BYTES_MAX).map_err(|_| FunctionError::TextTooLong { bytes_max: VALUE_BYTES_MAX })
 }
 
-fn parse(text: &str) -> Result<Value, FunctionError> {
+fn parse(text: &str, long_numbers: LongNumbers) -> Result<Value, FunctionError> {
     if text.len() > PAYLOAD_BYTES_MAX {
         return Err(FunctionError::TextTooLong { bytes_max: PAYLOAD_BYTES_MAX });
     }
-    let value = Value::parse(text).map_err(FunctionError::NotJson)?;
+    let value = long_numbers.apply(Value::parse(text).map_err(FunctionError::NotJson)?);
     // Java's parser, which reads this at AWS, has no negative zero among integers.
     Ok(if value == Value::from(0_i64) { 0_i64.into() } else { value })
 }
@@ -317,7 +317,7 @@ fn write_as_java(value: &Value, text: &mut String) {
             }
             text.push(']');
         }
-        Value::Object(fields) => {
+        Value::Object(fields) if !fields.is_number() => {
             text.push('{');
             for (at, (key, item)) in fields.iter().enumerate() {
                 if at > 0 {

@@ -375,7 +375,7 @@ impl Evaluator<'_> {
             self.count_work(object.shallow_bytes() + update.shallow_bytes())?;
             let update = match &update {
                 Data::Undefined => None,
-                Data::Json(Value::Object(fields)) => Some(fields.clone()),
+                Data::Json(Value::Object(fields)) if !fields.is_number() => Some(fields.clone()),
                 other => {
                     let found = display(other);
                     let message = format!(
@@ -428,7 +428,7 @@ impl Evaluator<'_> {
 
     fn replace_within(&mut self, value: &Value, changes: &[(crate::value::Object, Value)]) -> Result<Value, Error> {
         match value {
-            Value::Object(object) => {
+            Value::Object(object) if !object.is_number() => {
                 let changed = changes.iter().rfind(|(before, _)| before.is_same(object)).map(|(_, after)| after);
                 let object = match changed {
                     Some(Value::Object(after)) => after,

@@ -243,10 +243,10 @@ fn is_true(value: &Value, visits: &mut usize, visits_max: usize) -> bool {
     match value {
         Value::Null => false,
         Value::Bool(value) => *value,
-        Value::Number(number) => number.as_f64() != Some(0.0),
         Value::String(text) => !text.is_empty(),
         Value::Array(items) => any_true(items, visits, visits_max),
-        Value::Object(fields) => !fields.is_empty(),
+        Value::Object(fields) if !fields.is_number() => !fields.is_empty(),
+        Value::Number(_) | Value::Object(_) => value.as_f64() != Some(0.0),
     }
 }
 

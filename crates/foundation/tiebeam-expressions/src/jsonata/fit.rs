@@ -77,7 +77,7 @@ fn mismatch(index: usize, name: &str) -> Error {
     Error::new("T0410", format!("Argument {index} of function {name:?} does not match function signature"))
 }
 
-const fn letter(data: &Data) -> char {
+fn letter(data: &Data) -> char {
     match data {
         Data::Undefined => 'm',
         Data::Function(_) => 'f',
@@ -86,13 +86,15 @@ const fn letter(data: &Data) -> char {
     }
 }
 
-const fn value_letter(value: &Value) -> char {
+fn value_letter(value: &Value) -> char {
     match value {
         Value::Null => 'l',
         Value::Bool(_) => 'b',
         Value::Number(_) => 'n',
         Value::String(_) => 's',
         Value::Array(_) => 'a',
+        // No function can compute with a long number beyond the range of doubles.
+        Value::Object(_) if value.as_f64().is_some_and(f64::is_finite) => 'n',
         Value::Object(_) => 'o',
     }
 }

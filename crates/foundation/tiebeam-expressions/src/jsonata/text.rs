@@ -74,7 +74,9 @@ fn write(value: &Value, indent: Option<usize>, text: &mut String, bytes_max: usi
 
     match value {
         Value::Array(items) => list('[', ']', &mut items.iter().map(|item| (None, item)))?,
-        Value::Object(fields) => list('{', '}', &mut fields.iter().map(|(key, item)| (Some(key), item)))?,
+        Value::Object(fields) if !fields.is_number() => {
+            list('{', '}', &mut fields.iter().map(|(key, item)| (Some(key), item)))?
+        }
         Value::Number(found) if found.is_f64() => {
             let exact = found.as_f64().unwrap_or_default();
             // JavaScript's `toPrecision(15)` hides the rounding errors of binary fractions.

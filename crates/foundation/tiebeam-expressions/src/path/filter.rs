@@ -141,9 +141,8 @@ impl Operator {
     /// `Matches` never holds here, since it needs a pattern.
     fn holds(self, left: Option<&Value>, right: Option<&Value>) -> bool {
         let order = || match (left?, right?) {
-            (Value::Number(a), Value::Number(b)) => a.as_f64()?.partial_cmp(&b.as_f64()?),
             (Value::String(a), Value::String(b)) => Some(a.cmp(b)),
-            _ => None,
+            (a, b) => a.as_f64()?.partial_cmp(&b.as_f64()?),
         };
         let within = || right.and_then(Value::as_array).zip(left).is_some_and(|(items, left)| items.contains(left));
 

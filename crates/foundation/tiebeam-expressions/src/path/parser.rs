@@ -7,7 +7,7 @@ use super::{Path, Root, Segment};
 use crate::cursor::{Cursor, SyntaxError};
 use crate::limits::{EXPRESSION_BYTES_MAX, EXPRESSIONS_MEMORY_BYTES_MAX};
 use crate::regex::{COMPILED_BYTES_MAX, SizedRegex};
-use crate::value::Value;
+use crate::value::{LongNumbers, Value};
 
 /// Maximum number of nested parentheses and filters.
 const NESTING_MAX: usize = 20;
@@ -317,7 +317,8 @@ impl Parser<'_> {
             _ => {
                 let word = self.cursor.take_while(|next| next.is_alphanumeric() || "+-._".contains(next));
                 match Value::parse(word) {
-                    Ok(value) => Ok(value),
+                    // A filter computes with doubles.
+                    Ok(value) => Ok(LongNumbers::Rounded.apply(value)),
                     // AWS Step Functions takes a word without quotes for a text.
                     Err(_) if word.starts_with(char::is_alphabetic) => {
                         self.has_newer_syntax = true;

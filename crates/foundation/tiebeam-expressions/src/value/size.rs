@@ -3,7 +3,7 @@
 use std::io;
 use std::sync::Arc;
 
-use super::{Fields, Value};
+use super::{Content, Fields, Object, Value};
 
 /// The bytes of an item of an array, without what it refers to.
 pub(crate) const ITEM_BYTES: usize = 24;
@@ -31,7 +31,8 @@ impl Value {
         match self {
             Self::String(text) => ITEM_BYTES + text.len(),
             Self::Array(array) => array.0.bytes,
-            Self::Object(object) => object.0.bytes,
+            Self::Object(Object(Content::Fields(fields))) => fields.bytes,
+            Self::Object(Object(Content::Number(number))) => ITEM_BYTES + number.text().len(),
             _ => ITEM_BYTES,
         }
     }
@@ -54,7 +55,11 @@ impl Value {
             (Self::Object(a), Self::Object(b)) => a.len() == b.len(),
             _ => false,
         };
-        if has_same_length { self.expanded_bytes() } else { 1 }
+        match (self.as_long_number(), other.as_long_number()) {
+            (Some(a), Some(b)) => a.len() + b.len(),
+            _ if has_same_length => self.expanded_bytes(),
+            _ => 1,
+        }
     }
 
     /// Returns an upper bound of the bytes that a search for this value among `items` reads.

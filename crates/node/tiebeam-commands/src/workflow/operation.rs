@@ -143,8 +143,8 @@ pub(super) fn signal(node: &Node, id: &str, name: &str, payload: &str, key: Opti
 
 pub(super) fn signal_with_start(node: &Node, output: Output, args: SignalWithStartArgs) -> Result<()> {
     let mut values = InputAndPayload::default();
-    values.input = serde_json::from_str(&workflow_input(&args.input)?).context("--input is not JSON")?;
-    values.payload = serde_json::from_str(&text_or_file(&args.payload)?).context("--payload is not JSON")?;
+    values.set_input_json(&workflow_input(&args.input)?).context("--input is not JSON")?;
+    values.set_payload_json(&text_or_file(&args.payload)?).context("--payload is not JSON")?;
     let request = SignalWithStartWorkflow::new(args.id, args.name, values).idempotency_key(args.idempotency_key);
     let request = if args.code { request.code(args.definition) } else { request.definition(args.definition) };
     show_started(output, node.send(request)?)

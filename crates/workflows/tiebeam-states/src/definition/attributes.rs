@@ -30,7 +30,7 @@ pub fn search_attributes(definition: &Value, input: &Value) -> Result<BTreeMap<S
     let each = declared.into_iter().filter_map(|(name, path)| match path.find(scope).ok()? {
         Value::Null => None,
         Value::String(text) => (!text.is_empty()).then(|| Ok((name, text.to_string()))),
-        Value::Array(_) | Value::Object(_) => Some(Err(format!(
+        value if value.levels() > 0 => Some(Err(format!(
             "{} must be a string, a number or a boolean, since it is the attribute {name}",
             path.text()
         ))),
@@ -44,7 +44,7 @@ pub(super) fn parse(machine: &Fields<'_>, problems: &mut Problems) -> Vec<(Strin
     let location = machine.at(SEARCH_ATTRIBUTES);
     let declared = match machine.get(SEARCH_ATTRIBUTES) {
         None => return Vec::new(),
-        Some(Value::Object(declared)) if declared.len() <= ATTRIBUTES_MAX => declared,
+        Some(Value::Object(declared)) if !declared.is_number() && declared.len() <= ATTRIBUTES_MAX => declared,
         Some(_) => {
             let example = r#"{"customer": "$.customer.id"}"#;
             problems

@@ -96,7 +96,7 @@ impl Template {
                     parts.map(|(at, item)| Self::parse(item, language, &location.index(at), problems)).collect();
                 if parts.iter().all(Self::is_literal) { Self::Literal(value.clone()) } else { Self::Array(parts) }
             }
-            Value::Object(fields) => {
+            Value::Object(fields) if !fields.is_number() => {
                 let mut parts = Vec::with_capacity(fields.len());
                 for (name, item) in fields.iter() {
                     let location = location.field(name);

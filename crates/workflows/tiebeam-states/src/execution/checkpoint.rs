@@ -106,7 +106,7 @@ encoded_struct!(TimerId: 0);
 encoded_struct!(TaskRequest:
     id, state, entry, attempt, resource, input, token, credentials, timeout_seconds, is_compensation,
 );
-encoded_enum!(Revision: 1 => First, 2 => Second, 3 => Third);
+encoded_enum!(Revision: 1 => First, 2 => Second, 3 => Third, 4 => Fourth);
 
 impl Encoded for Random {
     fn encode(&self, to: &mut Encoder) {

@@ -255,7 +255,9 @@ impl Execution {
             (
                 Value::Object(fields),
                 Some(Operand { value: OperandValue::Jsonata(_) | OperandValue::Literal(_), .. }),
-            ) => Ok(fields.into_fields().into_iter().map(|(key, item)| (Some(key), item)).collect()),
+            ) if !fields.is_number() => {
+                Ok(fields.into_fields().into_iter().map(|(key, item)| (Some(key), item)).collect())
+            }
             (other, Some(operand)) if state.language == QueryLanguage::Jsonata => {
                 Err(unexpected(operand, "array", &other))
             }

@@ -197,7 +197,7 @@ impl Execution {
             error: None,
             now_ms: self.now_ms,
             random: &mut self.random,
-            work: Work::default(),
+            work: Work::default().with_long_numbers(self.revision.long_numbers()),
             created_bytes: 0,
         };
         let template = compensation.parameters.as_ref();

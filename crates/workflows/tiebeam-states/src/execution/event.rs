@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::definition::Resource;
 use crate::history::HistoryEvent;
-use crate::value::Value;
+use crate::value::{LongNumbers, Value};
 
 /// Identifies a task of one execution.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -75,6 +75,18 @@ pub enum Event {
     },
     /// Retries the compensation that has failed permanently.
     Resumed,
+}
+
+impl Event {
+    pub(super) fn with_long_numbers(mut self, long_numbers: LongNumbers) -> Self {
+        if let Self::Started { input: value }
+        | Self::TaskSubmitted { output: value, .. }
+        | Self::TaskSucceeded { output: value, .. } = &mut self
+        {
+            *value = long_numbers.apply(std::mem::take(value));
+        }
+        self
+    }
 }
 
 /// An action that the caller must take. The order matters.

@@ -1,5 +1,7 @@
 //! The rules by which an execution runs.
 
+use crate::value::LongNumbers;
+
 /// The rules by which an execution runs.
 ///
 /// Recorded events fit only the rules that they were recorded with. So a correction that changes what an execution does
@@ -27,6 +29,17 @@ pub enum Revision {
     /// Maps read their items and write their results while they run, backslashes in CSV files are escapes, and the
     /// execution can have checkpoints.
     /// Histories have `TaskStateAborted`, `MapRunAborted` and the like.
-    #[default]
     Third,
+    /// Differs from the third as follows:
+    ///
+    /// - A number that is too long for a 64-bit integer and for a double keeps its digits.
+    #[default]
+    Fourth,
+}
+
+impl Revision {
+    /// Returns the treatment of the long numbers that enter an execution.
+    pub(crate) fn long_numbers(self) -> LongNumbers {
+        if self >= Self::Fourth { LongNumbers::Kept } else { LongNumbers::Rounded }
+    }
 }

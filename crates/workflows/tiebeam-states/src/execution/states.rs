@@ -106,8 +106,8 @@ impl Execution {
         match &state.kind {
             StateKind::Pass { result } => {
                 let input = self.effective_input(id, state, None)?;
-                let result =
-                    if state.language == QueryLanguage::Jsonata { None } else { Some(result.clone().unwrap_or(input)) };
+                let result = result.clone().map_or(input, |result| self.revision.long_numbers().apply(result));
+                let result = (state.language != QueryLanguage::Jsonata).then_some(result);
                 self.complete(id, result);
             }
             StateKind::Succeed => self.complete(id, None),
@@ -229,7 +229,7 @@ impl Execution {
             error: values.error,
             now_ms: self.now_ms,
             random: &mut self.random,
-            work: Work::default(),
+            work: Work::default().with_long_numbers(self.revision.long_numbers()),
             created_bytes: 0,
         };
         let result = evaluate(&mut scope);

@@ -173,9 +173,11 @@ impl Execution {
         let Some(run) = &mut children.map else { return Ok(()) };
         let (Some(reader), Some(mut source)) = (&run.map.reader, run.stream.source.clone()) else { return Ok(()) };
 
-        let page = parts::join(std::mem::take(&mut run.reading.parts), page)?;
+        let long_numbers = self.revision.long_numbers();
+        let page = long_numbers.apply(parts::join(std::mem::take(&mut run.reading.parts), page)?);
         let mut truncated_rows = 0;
         let items = source.read(page, &reader.config, &mut truncated_rows)?;
+        let items: Vec<_> = items.into_iter().map(|(key, item)| (key, long_numbers.apply(item))).collect();
         check_compensable(run, &source)?;
 
         let is_whole = source.has_ended() && source.pages == 1;

@@ -106,8 +106,8 @@ impl Check<'_> {
         };
 
         let problem = match (&*shape.kind, value) {
-            ("structure", Value::Object(fields)) => return self.structure(fields, shape),
-            ("map", Value::Object(fields)) => {
+            ("structure", Value::Object(fields)) if !fields.is_number() => return self.structure(fields, shape),
+            ("map", Value::Object(fields)) if !fields.is_number() => {
                 for (key, item) in fields.iter() {
                     part(format!("{field}.{key}"), &Arc::clone(key).into(), &shape.key)?;
                     part(format!("{field}.{key}"), item, &shape.member)?;
@@ -122,10 +122,12 @@ impl Check<'_> {
             }
             ("string", Value::String(text)) => shape.text(text),
             ("blob", Value::String(text)) => shape.blob(text),
-            ("integer" | "long", Value::Number(_)) if value.as_f64().is_some_and(|number| number.fract() != 0.0) => {
+            ("integer" | "long", _) if value.as_f64().is_some_and(|number| number.fract() != 0.0) => {
                 Some("must be an integer")
             }
-            ("integer" | "long" | "float" | "double", Value::Number(_)) => shape.number(value.as_f64().unwrap_or(0.0)),
+            ("integer" | "long" | "float" | "double", _) if value.as_f64().is_some() => {
+                shape.number(value.as_f64().unwrap_or(0.0))
+            }
             ("timestamp", Value::String(_)) | ("boolean", Value::Bool(_)) => None,
             ("structure" | "map", _) => Some("must be an object"),
             ("list", _) => Some("must be an array"),

@@ -173,6 +173,13 @@ impl<'a, I: Iterator<Item = Result<(Event<'a>, Span), ScanError>>> Reader<'a, I>
     }
 }
 
+/// Returns a number that is no `i64` as it is written, if a double would round it.
+fn long_number(text: &str) -> Option<Value> {
+    let is_long = text.parse::<u64>().is_ok() || Value::parse(text).ok()?.as_long_number().is_some();
+    // A text such as the hash `12e4567` stays a string.
+    Value::long_number(text).filter(|number| is_long && number.as_f64().is_some_and(f64::is_finite))
+}
+
 /// The value of a text without quotes, by the core schema of YAML 1.2.
 fn plain(text: &str) -> Value {
     let radix = |prefix: &str, radix| i64::from_str_radix(text.strip_prefix(prefix)?, radix).ok();
@@ -187,7 +194,9 @@ fn plain(text: &str) -> Value {
             let is_number = text.chars().all(|next| next.is_ascii_digit() || "+-.eE".contains(next));
             match integer {
                 Some(integer) => integer.into(),
-                None if is_number => number().map_or_else(|| text.into(), Value::from),
+                None if is_number => {
+                    long_number(text).or_else(|| number().map(Value::from)).unwrap_or_else(|| text.into())
+                }
                 None => text.into(),
             }
         }

@@ -10,6 +10,7 @@ mod expressions;
 mod histories;
 mod jsonata;
 mod limits;
+mod long_numbers;
 mod masks;
 mod redrive;
 mod revisions;

@@ -51,8 +51,8 @@ async fn signal_with_start(
         _ => return Err(Problem::invalid("name what to start: ?definition=NAME or ?code=NAME")),
     };
     let key = call.idempotency_key_or(idempotency_key.as_deref())?.filter(|key| !key.is_empty());
-    let signal = StartSignal::new(&name, values.payload.to_string().into(), key);
-    let new = NewInstance { id: id.clone(), definition, input: values.input.to_string().into() };
+    let signal = StartSignal::new(&name, values.payload_json().into(), key);
+    let new = NewInstance { id: id.clone(), definition, input: values.input_json().into() };
     let sent = workflows.signal_with_start_untyped(kind, new, signal).await;
     let (started, version) = sent.map_err(|error| start_deployed_problem(&id, error))?;
     Ok(started_view(id, version, started))

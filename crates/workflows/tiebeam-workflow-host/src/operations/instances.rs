@@ -13,6 +13,7 @@ use tiebeam_workflow::{
     TaskOutcome, Workflows,
 };
 
+use super::json::view_value;
 use super::problems::{history_problem, start_deployed_problem, start_problem, unknown_status};
 
 /// The default number of instances in a list, and of events in a history.
@@ -221,7 +222,5 @@ fn view(instance: InstanceDetails, attributes: Attributes) -> WorkflowView {
 
 fn event(number: u64, entry: HistoryEntry) -> WorkflowEvent {
     let HistoryEntry { at_ms, node, term, event, name, details } = entry;
-    // All keys are text, so the details can always be serialized.
-    let details = serde_json::to_value(&details).unwrap_or_default();
-    WorkflowEvent { number, at_ms, node, term, event, name, details }
+    WorkflowEvent { number, at_ms, node, term, event, name, details: view_value(&details) }
 }

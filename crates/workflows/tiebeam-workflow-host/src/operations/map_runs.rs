@@ -8,6 +8,7 @@ use tiebeam_states::value::Value;
 use tiebeam_workflow::Workflows;
 
 use super::instances::PAGE;
+use super::json::view_value;
 use super::problems::{history_problem, unknown_status};
 
 /// The size of items and results at which a page ends, in bytes.
@@ -90,9 +91,8 @@ fn item_view(numbered: &NumberedItem<'_>) -> MapItemView {
     view.index = item.index;
     item.state.status.as_str().clone_into(&mut view.status);
     view.key = item.key.as_deref().map(str::to_owned);
-    // All keys are text, so a value can always be serialized.
-    view.item = serde_json::to_value(&item.item).unwrap_or_default();
-    view.result = serde_json::to_value(item.output()).unwrap_or_default();
+    view.item = view_value(&item.item);
+    view.result = item.output().map(view_value).unwrap_or_default();
     let (error, cause) = item.failure();
     view.error = error.unwrap_or_default().to_owned();
     view.cause = cause.unwrap_or_default().to_owned();

@@ -46,7 +46,9 @@ fn replace_parts(value: &Value, replace: impl Fn(&str, &Value) -> Option<Value>)
     let mut part =
         |name: &str, old: &Value| replace(name, old).inspect(|_| is_changed = true).unwrap_or_else(|| old.clone());
     let replaced = match value {
-        Value::Object(fields) => Value::object(fields.iter().map(|(name, old)| (Arc::clone(name), part(name, old)))),
+        Value::Object(fields) if !fields.is_number() => {
+            Value::object(fields.iter().map(|(name, old)| (Arc::clone(name), part(name, old))))
+        }
         Value::Array(items) => items.iter().map(|old| part("", old)).collect::<Vec<_>>().into(),
         _ => return None,
     };

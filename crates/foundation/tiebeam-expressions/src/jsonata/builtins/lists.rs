@@ -229,7 +229,7 @@ pub(super) fn spread(evaluator: &mut Evaluator<'_>, arguments: Vec<Data>) -> Res
 
     let mut found = Vec::new();
     match &value {
-        Some(value @ (Value::Object(_) | Value::Array(_))) => {
+        Some(value @ (Value::Object(_) | Value::Array(_))) if value.as_long_number().is_none() => {
             // Each field becomes an object with a table of its own.
             evaluator.count_work(count(value).saturating_mul(4 * size_of::<Fields>()))?;
             collect(value, &mut found);

@@ -98,7 +98,7 @@ fn shifted(number: f64, places: i64) -> f64 {
 pub(super) fn number(_: &mut Evaluator<'_>, arguments: Vec<Data>) -> Result<Data, Error> {
     let Data::Json(value) = Arguments::new(arguments).next() else { return Ok(Data::Undefined) };
     let read = match &value {
-        Value::Number(_) => return Ok(value.into()),
+        _ if value.as_f64().is_some() => return Ok(value.into()),
         Value::Bool(truth) => Some(f64::from(*truth)),
         Value::String(text) => parse(text),
         _ => None,

@@ -428,5 +428,5 @@ pub(super) fn parse(evaluator: &mut Evaluator<'_>, arguments: Vec<Data>) -> Resu
     // A value takes more memory than its text.
     evaluator.count_bytes(text.len().saturating_mul(8))?;
     let value = Value::parse(&text).map_err(|error| Error::new("D3137", format!("$parse: no JSON: {error}")))?;
-    Ok(value.into())
+    Ok(evaluator.work.long_numbers.apply(value).into())
 }
