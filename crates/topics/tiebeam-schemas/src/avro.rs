@@ -1,13 +1,15 @@
 //! Schemas in Avro.
 //!
-//! `apache-avro` parses them. Records are walked here, because its values take many times a record's size in memory.
+//! Records are walked here, because the values of `apache-avro` take many times a record's size in memory.
 
+mod comments;
 mod compare;
 mod decimal;
 mod decode;
 mod document;
 mod encode;
 mod layout;
+mod parser;
 mod walk;
 
 use serde_json::Value;
@@ -17,8 +19,7 @@ use self::layout::{Layout, Type};
 use crate::error::{InvalidSchema, Mismatch, not_json};
 use crate::source::Source;
 
-/// The most text in all references of a schema, in bytes. The parser keeps a copy of a type for each level around it.
-/// More are refused.
+/// The most text in all references of a schema, in bytes. More are refused.
 const REFERENCED_BYTES_MAX: usize = 2 * 1024 * 1024;
 
 #[derive(Debug)]
@@ -35,11 +36,13 @@ impl AvroSchema {
             return Err(InvalidSchema::new(reason));
         }
         let own = Document::parse(text)?;
-        let canonical = own.canonical();
         let references = references.iter().map(|source| Document::parse(&source.text));
-        let joined = own.join(references.collect::<Result<_, _>>()?)?;
-        let parsed = apache_avro::Schema::parse(joined).map_err(InvalidSchema::new)?;
-        Ok(Self { layout: Layout::of(&parsed)?, canonical })
+        let references: Vec<_> = references.collect::<Result<_, _>>()?;
+        Ok(Self { layout: parser::parse(&own, &references)?, canonical: own.canonical() })
+    }
+
+    pub(crate) fn record_name(&self) -> Option<&str> {
+        matches!(self.layout.root, Type::Named(_)).then(|| self.layout.name_of(&self.layout.root))
     }
 
     pub(crate) fn validate(&self, payload: &[u8]) -> Result<(), Mismatch> {

@@ -50,6 +50,10 @@ impl JsonSchema {
         Ok(Self { canonical: root.to_string(), root, references, validator, has_unions })
     }
 
+    pub(crate) fn record_name(&self) -> Option<&str> {
+        self.root.get("title")?.as_str()
+    }
+
     pub(crate) fn validate(&self, payload: &[u8]) -> Result<(), Mismatch> {
         let value: Value = serde_json::from_slice(payload).map_err(not_json)?;
         if self.validator.is_valid(&value) {

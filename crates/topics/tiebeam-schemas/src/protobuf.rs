@@ -53,6 +53,10 @@ impl ProtobufSchema {
         outline::file(&self.file)
     }
 
+    pub(crate) fn record_name(&self, mut payload: &[u8]) -> Option<String> {
+        Some(self.message(&mut payload).ok()?.full_name().to_owned())
+    }
+
     pub(crate) fn validate(&self, mut payload: &[u8]) -> Result<(), Mismatch> {
         validate::message(&self.message(&mut payload)?, payload)
     }

@@ -98,6 +98,17 @@ impl Schema {
         }
     }
 
+    /// Returns the name after which serializers can name the subject of a key or value: the full name of its record or
+    /// its message, or the title of a JSON Schema.
+    #[must_use]
+    pub fn record_name(&self, record: &[u8]) -> Option<String> {
+        match &self.0 {
+            Parsed::Avro(schema) => schema.record_name().map(str::to_owned),
+            Parsed::Protobuf(schema) => schema.record_name(split(record).ok()?.1),
+            Parsed::Json(schema) => schema.record_name().map(str::to_owned),
+        }
+    }
+
     /// Checks a key or value in Confluent's wire format. The caller has chosen the schema by its [`schema_id`].
     ///
     /// # Errors

@@ -79,7 +79,9 @@ impl<'a> Decoder<'a> {
             Type::Union(branches) => {
                 let branch = self.size().and_then(|index| branches.get(index)).ok_or_else(wrong)?;
                 if matches!(branch, Type::Named(_) | Type::Map(_) | Type::Bytes(_)) && layout.is_ambiguous(branches) {
-                    self.write(format_args!("{{\"{}\":", layout.name_of(branch)));
+                    self.write('{');
+                    self.write_string(layout.name_of(branch));
+                    self.write(':');
                     self.value(branch, at)?;
                     self.write('}');
                 } else {

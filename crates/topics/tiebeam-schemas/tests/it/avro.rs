@@ -69,6 +69,13 @@ fn invalid_schemas_are_refused_with_the_reason() {
         (record(&"a".repeat(2_000), &json!([])), "more than 1000 bytes"),
         (record("a-b", &json!([])), "a-b"),
         (colors(&["RED", "RED"]), "RED"),
+        (record("A", &json!([{ "name": "a\"", "type": "int" }])), "is not valid"),
+        (record("A", &json!([{ "name": "a", "type": "int" }, { "name": "a", "type": "int" }])), "the field a twice"),
+        (record("A", &json!([{ "name": "a" }])), r#""type" is missing"#),
+        (json!({ "type": "enum", "name": "A", "symbols": ["B"], "default": "C" }), "not one of its symbols"),
+        (json!({ "type": "fixed", "name": "A", "size": -1 }), r#""size" is missing or invalid"#),
+        (json!(["bytes", decimal(4, 2)]), "has this type twice"),
+        (json!(["int", ["long"]]), "contains a union"),
     ] {
         let refusal = Schema::parse(Format::Avro, &schema.to_string(), &[]).unwrap_err().to_string();
         assert!(refusal.contains(reason), "{refusal}");
@@ -76,6 +83,29 @@ fn invalid_schemas_are_refused_with_the_reason() {
     parse(&record("Lenient", &json!([{ "name": "a", "type": "string", "default": null }])));
     parse(&json!({ "type": "error", "name": "Failure", "fields": [] }));
     parse(&nested(64));
+}
+
+#[test]
+fn schema_that_java_takes_converts_with_its_real_names() {
+    let text = r#"/* A licence. */ {"type": "record", "name": "Maß", "namespace": "2024.läden$", "doc": 7, "fields": [
+        {"name": "größe", "type": "int", "doc": null, "order": "DESCENDING"}, // See "the manual.
+        {"name": "色", "type": "Farbe", "doc": "https://example.com/* \\"},
+        {"name": "b", "type": {"type": "enum", "name": "Farbe", "symbols": ["GRÜN"], "default": null, "doc": null}},
+        {"name": "rate", "type": "float", "default": "1.5", "aliases": ["old-rate"]}]}"#;
+    let schema = Schema::parse(Format::Avro, text, &[]).unwrap();
+
+    let encoded = schema.encode(7, r#"{"größe":1,"色":"GRÜN","b":"GRÜN"}"#.as_bytes()).unwrap();
+    assert_eq!(encoded, framed(b"\x02\0\0\0\0\xc0\x3f"));
+    assert_eq!(schema.to_json(&encoded).unwrap(), r#"{"größe":1,"色":"GRÜN","b":"GRÜN","rate":1.5}"#.as_bytes());
+    assert_eq!(schema.record_name(&encoded).unwrap(), "2024.läden$.Maß");
+}
+
+/// Java's serializers look a schema up in the form that Java writes, which has no such doc.
+#[test]
+fn doc_that_is_null_makes_no_other_schema() {
+    let mut generated = record("Order", &json!([{ "name": "a", "type": "int", "doc": null }]));
+    generated["doc"] = Value::Null;
+    assert_eq!(parse(&generated).canonical(), parse(&order(&json!("int"))).canonical());
 }
 
 #[test]
