@@ -214,17 +214,12 @@ async fn register(scope: Scope, Path(subject): Path<String>, Query(query): Query
     describe_version(&scope.registry, subject, version, &query).await
 }
 
-async fn check(scope: Scope, Path(subject): Path<String>, _: Query<Parameters>, body: Bytes) -> Answer {
+async fn check(scope: Scope, Path(subject): Path<String>, body: Bytes) -> Answer {
     let versions = scope.reading(&subject)?.versions(&subject, false).await;
     verdict(&scope, &subject, versions, &body).await
 }
 
-async fn check_with_version(
-    scope: Scope,
-    Path((subject, number)): Path<(String, String)>,
-    _: Query<Parameters>,
-    body: Bytes,
-) -> Answer {
+async fn check_with_version(scope: Scope, Path((subject, number)): Path<(String, String)>, body: Bytes) -> Answer {
     let version = scope.reading(&subject)?.version(&subject, &number, false).await;
     verdict(&scope, &subject, version.map(|version| vec![version]), &body).await
 }

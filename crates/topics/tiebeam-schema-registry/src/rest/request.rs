@@ -11,9 +11,10 @@ use crate::error::Error;
 
 pub(super) type Answer = Result<Json<Value>, Error>;
 
-/// The query of any request. Clients send most of these whether or not they matter.
+/// The query of any request. As in Confluent's registry, other parameters are ignored, since each
+/// release of its clients sends new ones.
 #[derive(Deserialize)]
-#[serde(deny_unknown_fields, rename_all = "camelCase")]
+#[serde(rename_all = "camelCase")]
 pub(super) struct Parameters {
     #[serde(default)]
     pub(super) deleted: Flag,
@@ -33,31 +34,16 @@ pub(super) struct Parameters {
     offset: usize,
     limit: Option<isize>,
     format: Option<String>,
-    /// Schemas are always compared without their layout, reasons are always given, and ids are the same in all
-    /// subjects.
-    #[serde(rename = "normalize")]
-    _normalize: Option<Flag>,
-    #[serde(rename = "verbose")]
-    _verbose: Option<Flag>,
-    #[serde(rename = "subject")]
-    _subject: Option<String>,
-    #[serde(rename = "fetchMaxId")]
-    _fetch_max_id: Option<Flag>,
-    /// No subject has an alias.
-    #[serde(rename = "aliases")]
-    _aliases: Option<Flag>,
 }
 
-/// A boolean in any case, since Python writes `True`.
+/// A boolean as Java reads it: `true` in any case, since Python writes `True`. Any other text is false.
 #[derive(Clone, Copy, Default, Deserialize)]
-#[serde(try_from = "String")]
+#[serde(from = "String")]
 pub(super) struct Flag(pub(super) bool);
 
-impl TryFrom<String> for Flag {
-    type Error = std::str::ParseBoolError;
-
-    fn try_from(text: String) -> Result<Self, Self::Error> {
-        text.to_lowercase().parse().map(Self)
+impl From<String> for Flag {
+    fn from(text: String) -> Self {
+        Self(text.eq_ignore_ascii_case("true"))
     }
 }
 
@@ -86,12 +72,15 @@ impl Parameters {
     pub(super) fn text(&self, Parsed { stored, schema }: &Parsed) -> Result<String, Error> {
         match (self.format.as_deref(), schema.format()) {
             (Some("serialized"), Format::Protobuf) => Ok(schema.canonical().to_owned()),
+            // Another text would be taken for one with the references inlined.
+            (Some("resolved"), Format::Avro) if !stored.references.is_empty() => {
+                Err(Error::InvalidRequest("the format resolved is not supported for a schema with references".into()))
+            }
             // Each statement of a `.proto` file has a character that a descriptor in base64 lacks.
-            (None | Some("" | "serialized"), _) => Ok((!stored.text.contains([';', '{']))
+            _ => Ok((!stored.text.contains([';', '{']))
                 .then(|| schema.outline())
                 .flatten()
                 .unwrap_or_else(|| stored.text.clone())),
-            (Some(other), _) => Err(Error::InvalidRequest(format!("the only format is serialized, not {other:?}"))),
         }
     }
 }
