@@ -7,6 +7,7 @@ use futures::future::try_join_all;
 use tiebeam_kv_client::{Epoch, EpochCause};
 use tiebeam_topics::batch::{BATCH_HEADER_BYTES, Record};
 use tiebeam_topics::catalog::{PartitionMeta, TopicMeta};
+use tiebeam_topics::schema::{EncodedPart, RecordPart};
 use tiebeam_topics::{Cursor, Offset, Page, ReadOptions};
 use tiebeam_wire::ClusterVersion;
 use tiebeam_world::lock;
@@ -321,8 +322,9 @@ impl Export<'_> {
 
     /// Returns the first records, with the values that have a registered schema as JSON.
     async fn decode(&self, records: &[Outbound]) -> Result<Vec<Outbound>, BridgeError> {
-        let values = records.iter().map(|outbound| outbound.record.value.clone()).collect();
-        let decoded = self.context.topics.schemas().to_json(values).await;
+        let values =
+            records.iter().map(|outbound| EncodedPart::of(&self.topic, &outbound.record, RecordPart::Value)).collect();
+        let decoded = self.context.topics.schemas().decode(values).await;
         let decoded = decoded.map_err(|error| BridgeError(error.to_string()))?;
         let with_json = |(mut outbound, json): (Outbound, Option<_>)| {
             outbound.record.value = json.or(outbound.record.value);

@@ -237,7 +237,7 @@ fn mark_failure(Input { topic, record, .. }: &mut Input) {
 fn to_workflow_id(result: Option<Value>) -> Result<String, RuleError> {
     match result {
         Some(Value::String(text)) if (1..=ID_BYTES_MAX).contains(&text.len()) => Ok(text.to_string()),
-        Some(number @ Value::Number(_)) => Ok(number.to_string()),
+        Some(number) if number.as_f64().is_some() && !number.is_longer_than(ID_BYTES_MAX) => Ok(number.to_string()),
         _ => Err(RuleError::WorkflowId),
     }
 }

@@ -11,20 +11,21 @@ use futures::future::BoxFuture;
 use tiebeam_api::SCHEMAS_PREFIX;
 use tiebeam_kv::{Epoch, Keys, Kv};
 use tiebeam_schemas::{InvalidSchema, Mismatch, Schema, Source, schema_id};
-use tiebeam_topics::schema::{SchemaError, SchemaSource};
+use tiebeam_topics::schema::{EncodedPart, SchemaError, SchemaSource};
 use tiebeam_wire::Instant;
 use tiebeam_world::{error_chain, lock, now};
 
 use crate::error::Error;
+use crate::registrations::{Registrations, SchemaUse};
 use crate::stored::{Key, StoredSchema, Version};
 
-/// The most schemas, and the most subjects, in a node's memory.
+/// The most schemas, the most subjects, and the most uses of schemas in a node's memory.
 const CACHED_MAX: usize = 10_000;
 
 /// How long a node relies on the versions of a subject that it has read.
 const CACHED_FOR: Duration = Duration::from_secs(5);
 
-/// How long a writer waits for the key store if it knows the version from before.
+/// How long a writer or a reader waits for the key store if it knows the version from before.
 const RENEWAL_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The most schemas that one schema refers to, also indirectly. More are refused.
@@ -49,6 +50,8 @@ struct Known {
     epoch: Option<Epoch>,
     schemas: BTreeMap<u32, Arc<Parsed>>,
     subjects: BTreeMap<String, Versions>,
+    /// When each was last found to be registered.
+    uses: BTreeMap<SchemaUse, Instant>,
 }
 
 /// The ids of a subject's versions that aren't deleted.
@@ -255,6 +258,49 @@ impl SchemaCache {
         };
         blocking(move || data.into_iter().map_while(within_limit).collect()).await
     }
+
+    /// As [`SchemaCache::convert`], with `None` also if the schema isn't registered for the part's topic.
+    async fn convert_registered(&self, parts: Vec<EncodedPart>) -> Result<Vec<Option<Bytes>>, Error> {
+        // Converting comes first, because it rules out other binary data without a read for each subject.
+        let mut converted = self.convert(parts.iter().map(|part| part.data.clone()).collect()).await?;
+
+        let mut registrations = Registrations::new(&self.kv);
+        let mut verdicts = BTreeMap::new();
+        for (EncodedPart { topics, part, data, .. }, json) in parts.into_iter().zip(&mut converted) {
+            let Some(data) = data.filter(|_| json.is_some()) else { continue };
+            let Ok(id) = schema_id(&data) else { continue };
+            let used = SchemaUse { topics, part, id, record_name: self.get(id).await?.schema.record_name(&data) };
+
+            if !verdicts.contains_key(&used) {
+                verdicts.insert(used.clone(), self.is_registered(&used, &mut registrations).await?);
+            }
+            if !verdicts[&used] {
+                *json = None;
+            }
+        }
+        Ok(converted)
+    }
+
+    /// Only the key store can tell that a schema isn't registered, since that may have changed a moment ago.
+    async fn is_registered(&self, used: &SchemaUse, registrations: &mut Registrations<'_>) -> Result<bool, Error> {
+        let found_at = self.known().uses.get(used).copied();
+        let is_registered = match found_at {
+            Some(found_at) if now().since(found_at) < CACHED_FOR => return Ok(true),
+            // Routes must continue while the key store has no majority.
+            Some(_) => {
+                !matches!(tiebeam_world::timeout(RENEWAL_TIMEOUT, registrations.allow(used)).await, Ok(Ok(false)))
+            }
+            None => registrations.allow(used).await?,
+        };
+
+        if is_registered {
+            insert(&mut self.known().uses, used.clone(), now());
+        } else {
+            tracing::debug!(?used, "schema isn't registered for the topic, so its records stay unconverted");
+            self.known().uses.remove(used);
+        }
+        Ok(is_registered)
+    }
 }
 
 /// Why a subject doesn't take a record.
@@ -290,6 +336,12 @@ impl SchemaSource for SchemaCache {
     fn to_json(&self, data: Vec<Option<Bytes>>) -> BoxFuture<'_, Result<Vec<Option<Bytes>>, SchemaError>> {
         Box::pin(async move { self.convert(data).await.map_err(|why| SchemaError::Unavailable(why.to_string())) })
     }
+
+    fn decode(&self, parts: Vec<EncodedPart>) -> BoxFuture<'_, Result<Vec<Option<Bytes>>, SchemaError>> {
+        Box::pin(async move {
+            self.convert_registered(parts).await.map_err(|why| SchemaError::Unavailable(why.to_string()))
+        })
+    }
 }
 
 impl fmt::Debug for SchemaCache {
@@ -311,8 +363,13 @@ pub(crate) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send 
 
 #[cfg(test)]
 mod tests {
-    use tiebeam_kv::{KvState, Txn};
+    use serde_json::json;
+    use tiebeam_api::route::ROUTES_PREFIX;
+    use tiebeam_kv::{KvState, Op, Txn};
     use tiebeam_log::testkit::{Cluster, quick};
+    use tiebeam_topics::batch::{Header, Record};
+    use tiebeam_topics::group::ORIGIN_TOPIC_HEADER;
+    use tiebeam_topics::schema::RecordPart;
 
     use super::*;
 
@@ -324,6 +381,63 @@ mod tests {
         kv.txn(&Txn::of(vec![Key::Id(75_000_000).put(&true)])).await.unwrap();
         let gap = SchemaCache::new(kv).gap_from(20_000_000).await.unwrap();
         assert_eq!([74_999_999, 75_000_000].map(|id| gap.contains(&Key::Id(id).path())), [true, false]);
+    }
+
+    /// Stores the record type `shop.Order` as schema 1, and as a deleted version of `subject`.
+    async fn register_order(kv: &Kv, subject: &str) {
+        let text = r#"{"type":"record","name":"shop.Order","fields":[{"name":"cents","type":"int"}]}"#.to_owned();
+        let schema = StoredSchema { format: "AVRO".to_owned(), text, references: Vec::new() };
+        let version = Key::Subject(subject).put(&[Version { version: 1, id: 1, deleted: true }]);
+        kv.txn(&Txn::of(vec![Key::Id(1).put(&schema), Key::LastId.put(&1), version])).await.unwrap();
+    }
+
+    async fn is_decoded(cache: &SchemaCache, topic: &str, origin: Option<&'static str>) -> bool {
+        let mut record = Record::new(vec![0, 0, 0, 0, 1, 14]);
+        let header = |origin: &'static str| Header { key: ORIGIN_TOPIC_HEADER.to_owned(), value: Some(origin.into()) };
+        record.headers.extend(origin.map(header));
+        let decoded = cache.decode(vec![EncodedPart::of(topic, &record, RecordPart::Value)]).await.unwrap();
+        decoded == [Some(Bytes::from(r#"{"cents":7}"#))]
+    }
+
+    #[tokio::test]
+    async fn value_is_decoded_only_by_the_subjects_of_its_topic() {
+        let cluster = Cluster::<KvState>::start(quick()).await;
+        let (client, route) = cluster.client();
+        let kv = Kv::new(client, route);
+        let cache = SchemaCache::new(kv.clone());
+        for (subject, topic, expected) in [
+            ("refunds-value", "payments", false),
+            ("payments-key", "payments", false),
+            ("payments-eu-shop.Order", "payments", false),
+            ("payments-value", "payments", true),
+            ("orders-shop.Order", "orders", true),
+            ("shop.Order", "any", true),
+        ] {
+            register_order(&kv, subject).await;
+            assert_eq!(is_decoded(&cache, topic, None).await, expected, "{subject}");
+        }
+    }
+
+    #[tokio::test]
+    async fn copies_are_decoded_by_the_subjects_of_their_source() {
+        let cluster = Cluster::<KvState>::start(quick()).await;
+        let (client, route) = cluster.client();
+        let kv = Kv::new(client, route);
+        register_order(&kv, "orders-value").await;
+        for (from, to, transform) in
+            [("orders", "a", None), ("a", "b", None), ("orders", "c", Some("$")), ("c", "d", None), ("d", "c", None)]
+        {
+            let spec = json!({ "name": to, "from": { "topic": from }, "to": { "topic": to }, "transform": transform });
+            let put = Op::put(format!("{ROUTES_PREFIX}{from}-{to}"), json!({ "spec": spec }).to_string());
+            kv.txn(&Txn::of(vec![put])).await.unwrap();
+        }
+
+        let cache = SchemaCache::new(kv);
+        for (topic, origin, expected) in
+            [("b", None, true), ("d", None, false), ("letters", Some("b"), true), ("letters", Some("c"), false)]
+        {
+            assert_eq!(is_decoded(&cache, topic, origin).await, expected, "{topic} from {origin:?}");
+        }
     }
 
     #[tokio::test]

@@ -10,6 +10,7 @@
 //!   unless they were imported under several.
 //! - A version is added in one transaction, and only if it is compatible with the versions that its subject has then.
 //!   An imported version isn't compared.
+//! - A reader gets JSON only by a schema that is registered for the record's topic.
 //! - A writer takes records of a new version at once, and refuses those of a deleted one after at most 5 s.
 
 mod cache;
@@ -20,6 +21,7 @@ mod import;
 mod mode;
 mod page;
 mod provider;
+mod registrations;
 mod registry;
 mod rest;
 mod rights;

@@ -66,6 +66,9 @@ pub const BATCH_RECORDS_MAX: u32 = 65_536;
 /// Bytes before the first record.
 pub const BATCH_HEADER_BYTES: usize = 61;
 
+/// The header of a dead letter that names the topic in which its record failed. The record has that topic's schemas.
+pub(crate) const ORIGIN_TOPIC_HEADER: &str = "tiebeam-origin-topic";
+
 /// The position of each field.
 mod at {
     pub(super) const LENGTH: usize = 8;

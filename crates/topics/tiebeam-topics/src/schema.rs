@@ -8,7 +8,8 @@ use std::sync::{Arc, OnceLock};
 use bytes::Bytes;
 use futures::future::BoxFuture;
 
-use crate::batch::Record;
+use crate::batch::{self, Record};
+use crate::catalog::TOPIC_NAME_BYTES_MAX;
 use crate::item::ItemId;
 use crate::settings::TopicSettings;
 
@@ -35,6 +36,66 @@ pub enum SchemaError {
     },
 }
 
+/// The most topics whose schemas one record may have. Each failure of a dead letter adds one, and later ones don't count.
+const TOPICS_MAX: usize = 8;
+
+/// A part of a record that can have a schema.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[expect(clippy::exhaustive_enums, reason = "a record has one key and one value")]
+pub enum RecordPart {
+    /// The key.
+    Key,
+    /// The value.
+    Value,
+}
+
+impl RecordPart {
+    /// Returns the subject that is named after `topic` and this part.
+    #[must_use]
+    pub fn subject(self, topic: &str) -> String {
+        match self {
+            Self::Key => format!("{topic}-key"),
+            Self::Value => format!("{topic}-value"),
+        }
+    }
+}
+
+/// A key or a value that may have been written with a schema.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct EncodedPart {
+    /// The topic of the record, and those from which it came as a dead letter. Empty if the data has no schema id.
+    pub topics: Vec<Arc<str>>,
+    /// Which part of the record it is.
+    pub part: RecordPart,
+    /// The bytes, if the record has this part.
+    pub data: Option<Bytes>,
+}
+
+impl EncodedPart {
+    /// Takes `part` of a record that was read from `topic`.
+    #[must_use]
+    pub fn of(topic: &str, record: &Record, part: RecordPart) -> Self {
+        let data = match part {
+            RecordPart::Key => record.key.clone(),
+            RecordPart::Value => record.value.clone(),
+        };
+        if !data.as_ref().is_some_and(is_in_wire_format) {
+            return Self { topics: Vec::new(), part, data };
+        }
+
+        let origins = record.headers.iter().filter(|header| header.key == batch::ORIGIN_TOPIC_HEADER);
+        let origins = origins.filter_map(|header| str::from_utf8(header.value.as_deref()?).ok());
+        let origins = origins.filter(|origin| origin.len() <= TOPIC_NAME_BYTES_MAX);
+        Self { topics: [topic].into_iter().chain(origins).take(TOPICS_MAX).map(Arc::from).collect(), part, data }
+    }
+}
+
+/// Confluent's wire format begins with a zero.
+fn is_in_wire_format(data: &Bytes) -> bool {
+    data.first() == Some(&0)
+}
+
 /// A schema registry.
 pub trait SchemaSource: Send + Sync + 'static {
     /// Checks that `data` names a schema of `subject`, and matches it.
@@ -42,6 +103,11 @@ pub trait SchemaSource: Send + Sync + 'static {
 
     /// As [`Schemas::to_json`].
     fn to_json(&self, data: Vec<Option<Bytes>>) -> BoxFuture<'_, Result<Vec<Option<Bytes>>, SchemaError>>;
+
+    /// As [`Schemas::decode`]. By default the topics don't count.
+    fn decode(&self, parts: Vec<EncodedPart>) -> BoxFuture<'_, Result<Vec<Option<Bytes>>, SchemaError>> {
+        self.to_json(parts.into_iter().map(|part| part.data).collect())
+    }
 
     /// Encodes `json` with the latest schema of `subject`. By default it stays as it is, for the check to judge.
     fn encode<'a>(&'a self, _subject: &'a str, json: Bytes) -> BoxFuture<'a, Result<Bytes, SchemaError>> {
@@ -72,12 +138,14 @@ impl Schemas {
     /// # Errors
     /// [`SchemaError`]. A program without a source can't write to such a topic.
     pub async fn check(&self, topic: &str, settings: &TopicSettings, record: &Record) -> Result<(), SchemaError> {
-        let parts =
-            [("key", settings.validates_keys, &record.key), ("value", settings.validates_values, &record.value)];
+        let parts = [
+            (RecordPart::Key, settings.validates_keys, &record.key),
+            (RecordPart::Value, settings.validates_values, &record.value),
+        ];
         for (part, is_validated, data) in parts {
             let Some(data) = data.as_ref().filter(|_| is_validated) else { continue };
             let missing = || SchemaError::Unavailable("this program was built without the feature schemas".to_owned());
-            self.0.get().ok_or_else(missing)?.check(&format!("{topic}-{part}"), data).await?;
+            self.0.get().ok_or_else(missing)?.check(&part.subject(topic), data).await?;
         }
         Ok(())
     }
@@ -93,15 +161,15 @@ impl Schemas {
         let Some(source) = self.0.get() else { return Ok(()) };
         let item = ItemId::carried_by(record);
         let parts = [
-            ("key", settings.validates_keys, &mut record.key),
-            ("value", settings.validates_values, &mut record.value),
+            (RecordPart::Key, settings.validates_keys, &mut record.key),
+            (RecordPart::Value, settings.validates_values, &mut record.value),
         ];
         for (part, is_validated, data) in parts {
             if is_validated
                 && let Some(data) = data
-                && data.first() != Some(&0)
+                && !is_in_wire_format(data)
             {
-                *data = source.encode(&format!("{topic}-{part}"), data.clone()).await?;
+                *data = source.encode(&part.subject(topic), data.clone()).await?;
             }
         }
 
@@ -112,15 +180,25 @@ impl Schemas {
         Ok(())
     }
 
-    /// Returns the JSON of each element that was written with a registered schema, and `None` for the others. If that
-    /// would take too much memory, it stops early, after at least two elements.
+    /// Returns the JSON of each part whose schema is registered for its topic, and `None` for the others. If that would
+    /// take too much memory, it stops early, after at least two parts.
+    ///
+    /// # Errors
+    /// [`SchemaError::Unavailable`].
+    pub async fn decode(&self, parts: Vec<EncodedPart>) -> Result<Vec<Option<Bytes>>, SchemaError> {
+        match self.0.get() {
+            Some(source) if parts.iter().any(|part| !part.topics.is_empty()) => source.decode(parts).await,
+            _ => Ok(vec![None; parts.len()]),
+        }
+    }
+
+    /// As [`Schemas::decode`], but with any schema that has the id. Data from another cluster can get the wrong one.
     ///
     /// # Errors
     /// [`SchemaError::Unavailable`].
     pub async fn to_json(&self, data: Vec<Option<Bytes>>) -> Result<Vec<Option<Bytes>>, SchemaError> {
         match self.0.get() {
-            // Confluent's wire format begins with a zero.
-            Some(source) if data.iter().flatten().any(|data| data.first() == Some(&0)) => source.to_json(data).await,
+            Some(source) if data.iter().flatten().any(is_in_wire_format) => source.to_json(data).await,
             _ => Ok(vec![None; data.len()]),
         }
     }

@@ -65,7 +65,7 @@ async fn versions_must_be_compatible_and_ids_outlast_them() {
         ("GET /subjects/a/versions/latest", Value::Null, "/schema", json!(added)),
         ("GET /subjects/a/versions/3", Value::Null, "/error_code", json!(40402)),
         ("GET /subjects/a/versions/0", Value::Null, "/error_code", json!(42202)),
-        ("GET /subjects?unknown=1", Value::Null, "/error_code", json!(400)),
+        ("GET /subjects/a/versions/1?unknown=1&deleted=&format=other", Value::Null, "/version", json!(1)),
         ("GET /exporters", Value::Null, "/error_code", json!(404)),
         ("POST /subjects/a", schema(ORDER), "/version", json!(1)),
         ("POST /subjects/a", schema(&changed), "/error_code", json!(40403)),
@@ -249,6 +249,11 @@ async fn readers_and_routes_show_and_filter_records_as_json() {
         }
     };
     timeout(Duration::from_mins(1), routed).await.unwrap();
+    assert_eq!(values("big/records?decode=true").await, decoded[2..]);
+
+    topics.create("foreign", 1).await.unwrap();
+    topics.publish("foreign", order(1, 5)).await.unwrap();
+    assert_eq!(values("foreign/records?decode=true").await, raw[..1]);
     node.stop().await;
 }
 
@@ -267,7 +272,7 @@ async fn page_ends_early_if_the_json_of_its_records_is_long() {
     topics.publish_all("wide", vec![(None, record); 50]).await.unwrap();
     let mut page = topics.read("wide", &Cursor([(0, Offset::ZERO)].into()), &ReadOptions::default()).await.unwrap();
     assert_eq!(page.records.len(), 50);
-    tiebeam_topic_host::decode_records(topics, &mut page).await.unwrap();
+    tiebeam_topic_host::decode_records(topics, "wide", &mut page).await.unwrap();
     assert_eq!((page.records.len(), page.next.to_string()), (4, "0:4".to_owned()));
     node.stop().await;
 }

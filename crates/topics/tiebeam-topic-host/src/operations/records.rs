@@ -83,7 +83,7 @@ async fn read(topics: Topics, call: Call, request: ReadRecords) -> Result<Record
         return Err(Problem::invalid("a filter returns decoded records, so decode can't be false"));
     }
     if decode == Some(true) || filter.is_some() {
-        decode_records(&topics, &mut page).await?;
+        decode_records(&topics, &topic, &mut page).await?;
     }
 
     let Page { mut records, next } = page;

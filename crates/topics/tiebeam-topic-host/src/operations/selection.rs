@@ -7,6 +7,7 @@ use tiebeam_expressions::jsonata::{self, Environment, Expression};
 use tiebeam_expressions::random::Random;
 use tiebeam_expressions::value::{Fields, Value};
 use tiebeam_topics::batch::Record;
+use tiebeam_topics::schema::{EncodedPart, RecordPart};
 use tiebeam_topics::{Page, Topics};
 
 /// How long a filter may take for one page. Then the request fails.
@@ -20,14 +21,15 @@ pub struct RecordFilter {
     to_boolean: Expression,
 }
 
-/// Replaces the keys and values that were written with a registered schema by their JSON. If that is very long,
+/// Replaces the keys and values whose schema is registered for `topic` by their JSON. If that is very long,
 /// the page ends earlier.
 ///
 /// # Errors
 /// Status 503 if the schemas can't be read.
-pub async fn decode_records(topics: &Topics, Page { records, next }: &mut Page) -> Result<(), Problem> {
-    let data = records.iter().flat_map(|(_, record)| [record.key.clone(), record.value.clone()]).collect();
-    let decoded = topics.schemas().to_json(data).await.map_err(Problem::unavailable)?;
+pub async fn decode_records(topics: &Topics, topic: &str, Page { records, next }: &mut Page) -> Result<(), Problem> {
+    let both = |record| [RecordPart::Key, RecordPart::Value].map(|part| EncodedPart::of(topic, record, part));
+    let encoded = records.iter().flat_map(|(_, record)| both(record)).collect();
+    let decoded = topics.schemas().decode(encoded).await.map_err(Problem::unavailable)?;
     for (partition, record) in records.drain(decoded.len() / 2..) {
         next.0.entry(partition).and_modify(|offset| *offset = record.offset.min(*offset));
     }

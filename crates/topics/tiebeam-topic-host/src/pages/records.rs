@@ -64,11 +64,12 @@ pub(super) async fn read(topics: &Topics, address: &Address, all: &[Partition<'_
     let records_max = if address.get("one").is_some() { 1 } else { depth };
     let options = ReadOptions { records_max, bytes_max: BYTES_MAX, ..ReadOptions::default() };
 
-    let read = topics.read(address.require("name")?, &cursor, &options);
+    let topic = address.require("name")?;
+    let read = topics.read(topic, &cursor, &options);
     let page = match tiebeam_world::timeout(OPTIONAL_TIMEOUT, read).await {
         Ok(Ok(mut page)) => {
             page.records.sort_by_key(|(partition, record)| (record.timestamp_ms, *partition, record.offset));
-            decode_and_select(topics, page, filter).await
+            decode_and_select(topics, topic, page, filter).await
         }
         Ok(Err(error)) => Err(ReadFailure::Read(error)),
         Err(_) => Err(ReadFailure::Timeout),
@@ -76,8 +77,13 @@ pub(super) async fn read(topics: &Topics, address: &Address, all: &[Partition<'_
     Ok(Records { page, left_out })
 }
 
-async fn decode_and_select(topics: &Topics, mut page: Page, filter: Option<RecordFilter>) -> Result<Page, ReadFailure> {
-    let decoded = tiebeam_world::timeout(OPTIONAL_TIMEOUT, decode_records(topics, &mut page)).await;
+async fn decode_and_select(
+    topics: &Topics,
+    topic: &str,
+    mut page: Page,
+    filter: Option<RecordFilter>,
+) -> Result<Page, ReadFailure> {
+    let decoded = tiebeam_world::timeout(OPTIONAL_TIMEOUT, decode_records(topics, topic, &mut page)).await;
     // Without their schemas, records are shown as bytes.
     let Some(filter) = filter else { return Ok(page) };
     decoded.map_err(|_| ReadFailure::Schemas)?.map_err(ReadFailure::Selection)?;

@@ -1,12 +1,12 @@
 //! The format of a dead letter: the record that failed, with headers about the failure.
 
 use super::delivery::Delivery;
-use crate::batch::{Header, Record};
+use crate::batch::{self, Header, Record};
 use crate::catalog::{PartitionMeta, TopicError};
 use crate::{Cursor, Offset, Position, ReadError, ReadOptions, Topics};
 
 /// Names the topic in which the record failed.
-pub const ORIGIN_TOPIC_HEADER: &str = "tiebeam-origin-topic";
+pub const ORIGIN_TOPIC_HEADER: &str = batch::ORIGIN_TOPIC_HEADER;
 /// Names the partition in which the record failed.
 pub const ORIGIN_PARTITION_HEADER: &str = "tiebeam-origin-partition";
 /// The offset at which the record failed.
