@@ -35,9 +35,10 @@ pub(crate) trait Encoded: Sized {
     fn decode(from: &mut Decoder<'_>) -> Option<Self>;
 }
 
-/// Implements [`Encoded`] for a struct. The order of the listed fields is the format.
+/// Implements [`Encoded`] for a struct. The order of the listed fields is the format. A field after `default`
+/// isn't written.
 macro_rules! encoded_struct {
-    ($name:ident: $($field:tt),+ $(,)?) => {
+    ($name:ident: $($field:tt),+ $(,)? $(; default $unwritten:ident)?) => {
         impl $crate::encoding::Encoded for $name {
             fn encode(&self, to: &mut $crate::encoding::Encoder) {
                 $(to.put(&self.$field);)+
@@ -45,7 +46,7 @@ macro_rules! encoded_struct {
 
             #[allow(clippy::init_numbered_fields, reason = "tuple structs use the same macro")]
             fn decode(from: &mut $crate::encoding::Decoder<'_>) -> Option<Self> {
-                Some(Self { $($field: from.take()?),+ })
+                Some(Self { $($field: from.take()?,)+ $($unwritten: Default::default())? })
             }
         }
     };

@@ -7,6 +7,7 @@
 mod abandon;
 mod abort;
 mod branch;
+mod callbacks;
 mod checkpoint;
 mod children;
 mod compensation;
@@ -16,6 +17,7 @@ mod files;
 mod map_run;
 mod outcome;
 mod redrive;
+mod repetition;
 mod revision;
 mod signals;
 mod states;
@@ -27,6 +29,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use self::branch::{Branch, BranchId, Purpose};
+pub use self::callbacks::CallbackTarget;
 use self::compensation::{CompensableTask, Undoing};
 pub use self::event::{Event, Outcome, Output, TaskId, TaskRequest, TimerId};
 use self::map_run::MapRuns;

@@ -60,6 +60,17 @@ pub(super) struct Branch {
     /// Retries so far, for each retrier of the state.
     pub(super) retries: Vec<u64>,
     pub(super) pending: Pending,
+    /// The attempts of the state whose tokens are valid, the newest last. A checkpoint has them apart from the branch.
+    pub(super) callbacks: Vec<Callback>,
+}
+
+/// An attempt of a task that ends with a report.
+#[derive(Clone, Debug)]
+pub(super) struct Callback {
+    pub(super) task: TaskId,
+    pub(super) token: Arc<str>,
+    /// Whether its request was accepted, after which only a report or a timeout ends it.
+    pub(super) is_delivered: bool,
 }
 
 /// An iteration of a distributed map, which the context object shows as an execution.
@@ -227,8 +238,10 @@ encoded_enum!(Pending:
 );
 encoded_struct!(Branch:
     flow, parent, state_name, input, variables, map, child_execution, hidden, free_events, counted_events,
-    previous_event, event_before_state, entered_event, entry, entered_ms, retries, pending,
+    previous_event, event_before_state, entered_event, entry, entered_ms, retries, pending;
+    default callbacks
 );
+encoded_struct!(Callback: task, token, is_delivered);
 encoded_struct!(ChildExecution: run, index, input, started_ms);
 encoded_struct!(RunningTask: id, timeout, heartbeat, timeout_seconds, heartbeat_seconds);
 encoded_struct!(Children: running, results, failed, map);
@@ -362,6 +375,7 @@ impl Branch {
             entered_ms: 0,
             retries: Vec::new(),
             pending: Pending::None,
+            callbacks: Vec::new(),
         }
     }
 

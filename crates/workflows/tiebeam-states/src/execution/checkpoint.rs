@@ -1,8 +1,9 @@
 //! Saves the state of a running execution, so that its caller can drop the events that led to it.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use super::branch::BranchId;
 use super::{Execution, Phase, Revision, TaskId, TaskRequest, TimerId};
 use crate::encoding::{Decoder, Encoded, Encoder, encoded_enum, encoded_struct};
 use crate::failure::Failure;
@@ -51,6 +52,9 @@ impl Execution {
         to.put(&self.redrive.last_ms);
         to.put(&self.signals);
         to.put(&self.truncated_rows);
+        if self.revision >= Revision::Fourth {
+            self.encode_repetitions(&mut to);
+        }
 
         to.put_all(tasks.iter());
         to.finish()
@@ -90,8 +94,28 @@ impl Execution {
         self.redrive.last_ms = from.take()?;
         self.signals = from.take()?;
         self.truncated_rows = from.take()?;
+        if self.revision >= Revision::Fourth {
+            self.decode_repetitions(&mut from)?;
+        }
 
         Some((self, from.take_last()?))
+    }
+
+    /// Writes the data with which further attempts repeat their requests.
+    fn encode_repetitions(&self, to: &mut Encoder) {
+        let waiting = self.branches.iter().filter(|(_, branch)| !branch.callbacks.is_empty());
+        let callbacks: BTreeMap<_, _> = waiting.map(|(id, branch)| (*id, branch.callbacks.clone())).collect();
+
+        to.put(&Random::new(self.identity.seed));
+        to.put(&callbacks);
+    }
+
+    fn decode_repetitions(&mut self, from: &mut Decoder<'_>) -> Option<()> {
+        self.identity.seed = from.take::<Random>()?.seed();
+        for (id, callbacks) in from.take::<BTreeMap<BranchId, _>>()? {
+            self.branches.get_mut(&id)?.callbacks = callbacks;
+        }
+        Some(())
     }
 
     /// Returns the [entries](TaskRequest::entry) into states whose tasks may get a further attempt.

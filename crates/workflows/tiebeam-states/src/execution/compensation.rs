@@ -9,7 +9,8 @@ use std::sync::Arc;
 use tiebeam_expressions::work::Work;
 
 use super::branch::BranchId;
-use super::{Event, Execution, Outcome, Output, Phase, TaskId, TaskRequest, TimerId};
+use super::repetition::{Sequence, has_idempotency_key};
+use super::{Event, Execution, Outcome, Output, Phase, Revision, TaskId, TaskRequest, TimerId};
 use crate::definition::{Compensation, State, StateKind, Task};
 use crate::encoding::encoded_struct;
 use crate::evaluation::ExpressionScope;
@@ -44,6 +45,8 @@ pub(super) struct Undoing {
     step: Step,
     /// Retries so far, for each retrier of the compensation that runs.
     retries: Vec<u64>,
+    /// When the first compensation began, in milliseconds since 1970.
+    began_ms: i64,
     /// The last event of the history.
     previous_event: u64,
     /// How the execution ends after them.
@@ -160,8 +163,9 @@ impl Execution {
         let tasks = std::mem::take(&mut self.compensable_tasks).into_values();
         let due = tasks.filter(|compensable| compensable.is_open || compensable.may_have_effect).collect();
         let step = Step::Failed(String::new());
-        self.undoing =
-            Some(Box::new(Undoing { due, step, retries: Vec::new(), previous_event: previous, kind, outcome }));
+        let began_ms = self.now_ms;
+        let undoing = Undoing { due, step, retries: Vec::new(), began_ms, previous_event: previous, kind, outcome };
+        self.undoing = Some(Box::new(undoing));
         self.undo_next();
     }
 
@@ -179,11 +183,15 @@ impl Execution {
 
     /// Starts an attempt of the current compensation.
     fn undo(&mut self) {
-        let Some(compensable) = self.undoing.as_ref().and_then(|undoing| undoing.due.last()) else { return };
+        let Some(undoing) = &self.undoing else { return };
+        let Some(compensable) = undoing.due.last() else { return };
         let Some(compensation) = compensable.compensation().cloned() else { return };
         let state = Arc::clone(&compensable.state.name);
         let entry = compensable.entry;
 
+        // All attempts have one idempotency key, so they must send the same request.
+        let is_repeated = self.revision >= Revision::Fourth && has_idempotency_key(&compensation.resource);
+        let mut random = self.random_of_entry(entry, Sequence::Compensation);
         let input = Value::object([
             ("Input", compensable.input.clone()),
             ("Output", compensable.output.clone()),
@@ -195,8 +203,8 @@ impl Execution {
             input: &input,
             result: Some(&compensable.output),
             error: None,
-            now_ms: self.now_ms,
-            random: &mut self.random,
+            now_ms: if is_repeated { undoing.began_ms } else { self.now_ms },
+            random: if is_repeated { &mut random } else { &mut self.random },
             work: Work::default().with_long_numbers(self.revision.long_numbers()),
             created_bytes: 0,
         };

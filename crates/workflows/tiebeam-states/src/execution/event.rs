@@ -127,7 +127,8 @@ pub struct TaskRequest {
     pub resource: Resource,
     /// The input of the resource, after `Parameters` or `Arguments` was applied.
     pub input: Value,
-    /// The value of `$$.Task.Token` in the input, with which the task's outcome can be reported.
+    /// The value of `$$.Task.Token` in the input, with which the task's outcome can be reported. The attempts of a
+    /// callback share it, from [`Revision::Fourth`](super::Revision::Fourth) on.
     pub token: Arc<str>,
     /// The credentials with which the task runs.
     pub credentials: Option<Value>,

@@ -33,6 +33,7 @@ pub enum Revision {
     /// Differs from the third as follows:
     ///
     /// - A number that is too long for a 64-bit integer and for a double keeps its digits.
+    /// - All attempts of a task or a compensation get the same token, random values and time in their parameters.
     #[default]
     Fourth,
 }

@@ -81,6 +81,7 @@ impl Execution {
         branch.event_before_state = branch.previous_event;
         branch.entered_ms = self.now_ms;
         branch.retries = vec![0; state.retry.len()];
+        branch.callbacks.clear();
 
         let state_type = state.kind.name();
         let name = Arc::clone(&state.name);

@@ -41,9 +41,7 @@ impl Execution {
     }
 
     pub(super) fn start_task(&mut self, id: BranchId, state: &State, task: &Task) -> Result<(), Failure> {
-        let token = self.next_token();
-        let visible_token = Some(&*token).filter(|_| task.resource.waits_for_token() || task.resource.waits_for_job());
-        let input = self.effective_input(id, state, visible_token)?;
+        let (token, input) = self.attempt_request(id, state, &task.resource)?;
         if input.is_longer_than(PAYLOAD_BYTES_MAX) {
             return Err(Failure::too_large("input", &state.name));
         }
@@ -104,6 +102,7 @@ impl Execution {
             timeout_seconds,
             is_compensation: false,
         };
+        self.track_callback(id, &request);
         self.outputs.push(Output::StartTask(Box::new(request)));
 
         let running = RunningTask { id: task_id, timeout: None, heartbeat: None, timeout_seconds, heartbeat_seconds };
@@ -166,6 +165,7 @@ impl Execution {
     }
 
     pub(super) fn task_started(&mut self, task: TaskId, worker: Option<Arc<str>>) {
+        self.track_delivery(task);
         if let Some((id, target @ TaskTarget::Activity)) = self.task(task) {
             self.record_next_event(id, HistoryKind::Task { target, event: TaskEvent::Started { worker } });
             self.start_task_timers(id);
@@ -187,6 +187,7 @@ impl Execution {
 
     pub(super) fn task_submitted(&mut self, task: TaskId, output: Value) {
         self.part_read(task, &output);
+        self.track_delivery(task);
         if let Some((id, target @ TaskTarget::Service { .. })) = self.task(task) {
             self.record_next_event(id, HistoryKind::Task { target, event: TaskEvent::Submitted { output } });
         }
@@ -242,6 +243,7 @@ impl Execution {
         }
         if let Some((id, target)) = self.end_task(task) {
             self.track_failure(id, &Failure::reported(error.clone(), cause.clone()));
+            self.track_callback_failure(id);
             self.end_with_failure(id, target, error, cause);
         }
     }

@@ -13,6 +13,7 @@ mod limits;
 mod long_numbers;
 mod masks;
 mod redrive;
+mod repetition;
 mod revisions;
 mod service_models;
 mod states;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use serde_json::json;
 use tiebeam_states::ItemPage;
 use tiebeam_states::definition::StateMachine;
-use tiebeam_states::execution::{Event, Execution, Outcome, Output, RunStatus, TaskRequest};
+use tiebeam_states::execution::{Event, Execution, Outcome, Output, Revision, RunStatus, TaskRequest};
 use tiebeam_states::value::Value;
 
 use crate::stub::identity;
@@ -284,6 +284,7 @@ fn tolerated_percentage_is_that_of_the_whole_file() {
 #[test]
 fn checkpoint_matches_golden_bytes_and_its_beginnings_are_refused() {
     let mut driver = Driver::start(2, &json!({ "ToleratedFailureCount": 1, "ResultWriter": writer() }));
+    driver.execution = driver.execution.with_revision(Revision::Third);
     driver.run(|input| if row(input) == 0 { Ok(Value::Bool(true)) } else { Err("no".to_owned()) });
     for (name, checkpoint) in [("checkpoint", &driver.working_checkpoint), ("failing-map", &driver.checkpoint)] {
         let golden = std::fs::read_to_string(format!("{}/tests/it/{name}.hex", env!("CARGO_MANIFEST_DIR"))).unwrap();

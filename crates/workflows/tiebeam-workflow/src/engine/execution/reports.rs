@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use tiebeam_states::definition::Resource;
-use tiebeam_states::execution::{TaskId, TaskRequest};
+use tiebeam_states::execution::{CallbackTarget, Execution, TaskId, TaskRequest, TimerId};
 
 use super::{Runner, task_outcome_event};
 use crate::binding;
@@ -19,6 +19,9 @@ use crate::task::{TASK_NOT_SENT, activity_name};
 enum ReportAction {
     /// The message is recorded as this event.
     Record(Event),
+    /// The message is the outcome of a task that pauses until this timer. It stays in the inbox for the next attempt,
+    /// which begins at once and ends before its request is sent.
+    EndPause(TimerId),
     /// The message stays in the inbox, because it may matter later.
     Defer,
     /// The execution doesn't wait for the task any more, so the message is dropped.
@@ -47,13 +50,23 @@ impl Runner {
 
     fn record_awaited_tasks(&mut self) {
         let tasks = self.execution.tasks();
-        let is_gone = |task: &u64| !tasks.contains_key(&TaskId(*task));
+        let earlier = self.execution.interpreter().map(Execution::earlier_callbacks).unwrap_or_default();
+        let is_gone = |task: &u64| !tasks.contains_key(&TaskId(*task)) && !earlier.contains_key(&TaskId(*task));
         let gone: Vec<u64> = self.awaited.iter().map(|(task, _)| task).filter(is_gone).collect();
         let is_new = |request: &&TaskRequest| {
             let is_awaited = request.resource.waits_for_token() || activity_name(&request.resource).is_some();
             is_awaited && self.awaited.get(request.id.0).is_none()
         };
-        let new: Vec<Event> = tasks.values().filter(is_new).map(awaited).collect();
+        let mut new: Vec<Event> = tasks.values().filter(is_new).map(awaited).collect();
+
+        // The token of an earlier attempt stays valid, but no worker may take that attempt any more.
+        for (TaskId(task), token) in earlier {
+            if self.awaited.get(task).is_none_or(|awaited| !awaited.activity.is_empty()) {
+                let token = token.to_owned();
+                new.push(Event::TaskAwaited { task, token, activity: String::new(), input: Bytes::new() });
+            }
+        }
+
         let gone = gone.into_iter().map(|task| Event::TaskDropped { task });
         gone.chain(new).for_each(|event| self.buffer_event(event));
     }
@@ -62,27 +75,32 @@ impl Runner {
     /// before that time come first.
     pub(super) fn next_report(&mut self, due_ms: Option<i64>) -> Option<Event> {
         let mut found = None;
-        let mut obsolete = Vec::new();
+        let mut handled = Vec::new();
         for Received { number, message, .. } in self.inbox.borrow().messages() {
             if self.handled_messages.contains(number) {
                 continue;
             }
             match self.classify_report(message, due_ms) {
                 Some(ReportAction::Record(event)) => {
-                    found = Some((*number, event));
+                    found = Some(event);
+                    handled.push(*number);
                     break;
                 }
-                Some(ReportAction::Discard) => obsolete.push(*number),
+                Some(ReportAction::EndPause(TimerId(timer))) => {
+                    tracing::debug!(instance = self.id, "callback was reported between two attempts, ending the pause");
+                    found = Some(Event::TimerFired { timer });
+                    break;
+                }
+                Some(ReportAction::Discard) => handled.push(*number),
                 Some(ReportAction::Defer) | None => {}
             }
         }
 
-        let (number, event) = found.unzip();
-        for number in obsolete.into_iter().chain(number) {
+        for number in handled {
             self.handled_messages.insert(number);
             self.received.push(number);
         }
-        event
+        found
     }
 
     /// Drops the heartbeats of tasks that have ended. A map may have thousands of both, so this is one pass over each.
@@ -122,7 +140,13 @@ impl Runner {
                     return Some(ReportAction::Defer);
                 }
 
-                let task = self.awaited.find(token);
+                let task = match self.report_target(token) {
+                    Some(CallbackTarget::Attempt(TaskId(task))) => Some(task),
+                    Some(CallbackTarget::NextAttempt(timer)) if is_outcome(report) => {
+                        return Some(ReportAction::EndPause(timer));
+                    }
+                    _ => None,
+                };
                 let number = task.unwrap_or_default();
                 let event = match report {
                     TaskReport::Alive => Event::TaskHeartbeat { task: number, at_ms: *at_ms },
@@ -142,6 +166,14 @@ impl Runner {
         Some(if is_awaited { ReportAction::Record(event) } else { ReportAction::Discard })
     }
 
+    /// Returns the attempt for which a report with `token` counts. The token may be that of an earlier attempt.
+    fn report_target(&self, token: &str) -> Option<CallbackTarget> {
+        match self.awaited.find(token).map(TaskId) {
+            Some(task) if self.execution.tasks().contains_key(&task) => Some(CallbackTarget::Attempt(task)),
+            _ => self.execution.interpreter()?.callback_target(token),
+        }
+    }
+
     /// Returns the event for the output of a worker. A task that a binding has offered to an activity gets the result
     /// that its resource has in AWS.
     fn reported_success(&self, id: TaskId, output: &Bytes) -> Event {
@@ -151,6 +183,14 @@ impl Runner {
             Some((task, output)) => task_outcome_event(id, Ok(binding::result(&task.resource, &task.input, output))),
             None => Event::TaskSucceeded { task: id.0, output: output.clone() },
         }
+    }
+}
+
+fn is_outcome(report: &TaskReport) -> bool {
+    match report {
+        TaskReport::Succeeded { .. } => true,
+        TaskReport::Failed { error, .. } => error != TASK_NOT_SENT,
+        TaskReport::Alive => false,
     }
 }
 

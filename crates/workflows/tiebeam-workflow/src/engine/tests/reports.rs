@@ -1,5 +1,7 @@
 //! Tests tasks whose outcome is reported by a worker, or by a service that has their token.
 
+use tiebeam_wire::ClusterVersion;
+
 use super::executions::{Endpoint, tasks};
 use super::*;
 use crate::command::{Command, Message, Reply, TaskReport};
@@ -131,6 +133,63 @@ async fn task_ends_with_the_report_and_not_with_the_call_that_hands_out_its_toke
     log.until(|p| p.counts().running == 0).await;
     assert_eq!(log.result("i"), "Failed No: sold out");
     assert_eq!(endpoint.0.lock().unwrap().clone().into_iter().collect::<Vec<_>>(), [("Ask i/1".to_owned(), 1)]);
+}
+
+const RETRIED_CALL: &str = r#"{"StartAt":"Ask","States":{"Ask":{"Type":"Task","TimeoutSeconds":100,"End":true,
+    "Retry":[{"ErrorEquals":["States.Timeout"],"IntervalSeconds":1000,"MaxAttempts":1}],
+    "Resource":"arn:aws:states:::http:invoke.waitForTaskToken","Parameters":{"token.$":"$$.Task.Token"}}}}"#;
+
+fn valid_tokens(log: &MemoryLog) -> Vec<String> {
+    log.read(|p| p.load("i").unwrap().awaited.iter().map(|(_, task)| task.token.clone()).collect())
+}
+
+fn count_events(partition: &Partition, is_counted: fn(&Event) -> bool) -> usize {
+    partition.load("i").map_or(0, |load| load.journal.events().iter().filter(|event| is_counted(event)).count())
+}
+
+/// At version 4, the second attempt has another token. In the pause, the report must not lead to a second request.
+#[tokio::test(start_paused = true)]
+async fn report_with_the_first_token_ends_a_callback_in_its_pause_and_in_its_next_attempt() {
+    for version in [ClusterVersion::V4, ClusterVersion::V5] {
+        for requests in [1, 2] {
+            let mut log = MemoryLog::new();
+            let endpoint = Endpoint::default();
+            log.version = version;
+            log.start_definition("i", RETRIED_CALL, "");
+            log.lead(1);
+            let _engine = engine(&log, tasks(&endpoint), Config::default()).await;
+            log.until(|p| p.next_wake_ms().is_some()).await;
+            let token = valid_tokens(&log).pop().unwrap();
+
+            log.until(|p| count_events(p, |event| matches!(event, Event::TimerFired { .. })) > 0).await;
+            log.until(|p| count_events(p, |event| matches!(event, Event::TaskSubmitted { .. })) == requests).await;
+            assert_eq!(valid_tokens(&log).len(), if version == ClusterVersion::V4 { requests } else { 1 });
+            assert_eq!(report(&log, &token, done("7")), Reply::Sent);
+
+            log.until(|p| p.counts().running == 0).await;
+            assert_eq!(log.result("i"), "Completed 7");
+            assert_eq!(endpoint.0.lock().unwrap()["Ask i/1"] as usize, requests);
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn first_token_ends_a_callback_whose_workflow_was_retried() {
+    let log = MemoryLog::new();
+    log.start_definition("i", RETRIED_CALL, "");
+    log.lead(1);
+    let _engine = engine(&log, tasks(&Endpoint::default()), Config::default()).await;
+    log.until(|p| p.next_wake_ms().is_some()).await;
+    let token = valid_tokens(&log).pop().unwrap();
+    let began_ms = began_ms(&log);
+    log.until(|p| p.counts().failed == 1).await;
+
+    log.apply(&Command::Retry { id: "i".to_owned(), at_ms: began_ms + 5_000_000 }.encode());
+    log.until(|p| p.next_wake_ms().is_some()).await;
+    assert_eq!(report(&log, &token, done("7")), Reply::Sent);
+
+    log.until(|p| p.counts().running == 0).await;
+    assert_eq!(log.result("i"), "Completed 7");
 }
 
 /// A branch fails while a task of another branch waits for a worker. No worker may take that task afterwards.

@@ -1,0 +1,82 @@
+//! Makes the attempts of a task send the same request, from [`Revision::Fourth`] on.
+//!
+//! All attempts have one idempotency key, and a service that remembers keys acts on the first request that it gets. So
+//! the token, the random values and the time in a request depend on the entry into the state, not on the attempt.
+
+use std::sync::Arc;
+
+use super::branch::{Branch, BranchId};
+use super::{Execution, Revision};
+use crate::definition::{Resource, State};
+use crate::failure::Failure;
+use crate::random::Random;
+use crate::value::Value;
+
+/// The use of a sequence of random numbers. Each entry into a state has one sequence for each use.
+#[derive(Clone, Copy)]
+pub(super) enum Sequence {
+    Token = 1,
+    Request = 2,
+    Compensation = 3,
+}
+
+impl Execution {
+    /// Returns the token and the input of an attempt of a branch's task.
+    pub(super) fn attempt_request(
+        &mut self,
+        id: BranchId,
+        state: &State,
+        resource: &Resource,
+    ) -> Result<(Arc<str>, Value), Failure> {
+        let shows_token = resource.waits_for_token() || resource.waits_for_job();
+        let is_repeated = self.revision >= Revision::Fourth && has_idempotency_key(resource);
+        let Some(branch) = self.branches.get(&id).filter(|_| is_repeated) else {
+            let token = self.next_token();
+            let input = self.effective_input(id, state, shows_token.then_some(&*token))?;
+            return Ok((token, input));
+        };
+
+        let random = self.random_of_entry(branch.entry, Sequence::Request);
+        let entered_ms = branch.entered_ms;
+        // A binding can pass any other task to workers, which get no key and must not share a token.
+        let token = if shows_token { self.token_of_entry(branch) } else { self.next_token() };
+
+        let own_random = std::mem::replace(&mut self.random, random);
+        let now_ms = std::mem::replace(&mut self.now_ms, entered_ms);
+        let input = self.effective_input(id, state, shows_token.then_some(&*token));
+        self.random = own_random;
+        self.now_ms = now_ms;
+
+        Ok((token, input?))
+    }
+
+    /// Returns random numbers that are the same for all attempts within one entry into a state.
+    pub(super) const fn random_of_entry(&self, entry: u64, sequence: Sequence) -> Random {
+        let [state, salt] = self.identity.seed;
+        let mut seeds = Random::new([state, salt ^ ((entry << 2) | sequence as u64)]);
+        Random::new([seeds.next(), seeds.next()])
+    }
+
+    /// After a restore, the execution may take another course, and reach other work with the same entry. A report from
+    /// the lost course must not end that work, so the token also depends on the state and its input.
+    fn token_of_entry(&self, branch: &Branch) -> Arc<str> {
+        let work = fnv1a(&format!("{}/{}", branch.state_name, branch.input));
+        let mut random = self.random_of_entry(branch.entry, Sequence::Token);
+        let uuid = Random::new([random.next(), random.next() ^ work]).uuid();
+        format!("{}/{uuid}", self.identity.id).into()
+    }
+}
+
+/// A worker gets no key, and each attempt to start a workflow may start one of its own, as in AWS Step Functions.
+pub(super) fn has_idempotency_key(resource: &Resource) -> bool {
+    match resource {
+        Resource::Activity(_) => false,
+        Resource::Service { service, action, .. } => !(&**service == "states" && action.starts_with("startExecution")),
+        Resource::Lambda(_) | Resource::Other(_) => true,
+    }
+}
+
+/// Returns the 64-bit hash FNV-1a, which is the same in every release and on every machine.
+fn fnv1a(text: &str) -> u64 {
+    text.bytes().fold(0xcbf2_9ce4_8422_2325, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3))
+}
