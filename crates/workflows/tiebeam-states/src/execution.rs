@@ -28,6 +28,7 @@ mod test_state;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
+pub use self::abandon::PlanError;
 use self::branch::{Branch, BranchId, Purpose};
 pub use self::callbacks::CallbackTarget;
 use self::compensation::{CompensableTask, Undoing};
@@ -103,6 +104,8 @@ pub struct Execution {
     /// Whether [`test_state()`] runs it.
     is_test: bool,
     map_runs: MapRuns,
+    /// The branches of the maps that were aborted with unwritten results, as they were then.
+    aborted_maps: Vec<(BranchId, Branch)>,
     redrive: Redrive,
     signals: ReadSignals,
     truncated_rows: usize,
@@ -146,6 +149,7 @@ impl Execution {
             given_context: None,
             is_test: false,
             map_runs: MapRuns::default(),
+            aborted_maps: Vec::new(),
             redrive: Redrive::default(),
             signals: ReadSignals::default(),
             truncated_rows: 0,
@@ -214,6 +218,8 @@ impl Execution {
             self.now_ms = self.now_ms.max(now_ms);
             self.end_failed(self.last_event, Failure::runtime(cause));
             self.redrive.root = None;
+            // The caller has saved them with `abandon_maps`, when it still had the results that didn't fit.
+            self.aborted_maps.clear();
         }
     }
 

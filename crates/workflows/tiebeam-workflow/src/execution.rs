@@ -12,7 +12,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use tiebeam_states::definition::StateMachine;
 use tiebeam_states::execution::{
-    Event as Input, Execution, Identity, Outcome, Output, Revision, TaskId, TaskRequest, TimerId,
+    Event as Input, Execution, Identity, Outcome, Output, PlanError, Revision, TaskId, TaskRequest, TimerId,
 };
 use tiebeam_states::history::HistoryEvent;
 use tiebeam_states::limits::EVENTS_MAX;
@@ -473,6 +473,18 @@ impl ExecutionState {
     /// See [`Execution::abandon_maps`].
     pub(crate) fn abandon_maps(&mut self) -> Vec<Result<Vec<TaskRequest>, String>> {
         self.execution.as_mut().map(Execution::abandon_maps).unwrap_or_default()
+    }
+
+    /// See [`Execution::take_aborted_maps`].
+    pub(crate) fn take_aborted_maps(&mut self) -> Vec<Result<Vec<TaskRequest>, PlanError>> {
+        self.execution.as_mut().map(Execution::take_aborted_maps).unwrap_or_default()
+    }
+
+    /// See [`Execution::forget_aborted_maps`].
+    pub(crate) fn forget_aborted_maps(&mut self) {
+        if let Some(execution) = &mut self.execution {
+            execution.forget_aborted_maps();
+        }
     }
 
     /// Tasks without an outcome.

@@ -1,8 +1,8 @@
-//! Saves the work of maps whose execution can't continue, so that another one can do the rest.
+//! Saves the work of maps that end before their items do, so that a team can tell which items are done.
 
 use std::sync::Arc;
 
-use super::branch::{BranchId, Children, Pending, Writing};
+use super::branch::{Branch, BranchId, Children, MapRun, Pending, Writing};
 use super::files::plan_files;
 use super::{Execution, TaskRequest};
 use crate::items::Item;
@@ -14,14 +14,26 @@ const PENDING_FILE_BYTES: usize = 2 * 1024 * 1024;
 
 /// Why no files can be written for an unfinished map.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum PlanError {
+#[non_exhaustive]
+pub enum PlanError {
+    /// The map has items that no file would list, and no redrive will process.
     #[error("{map} hasn't read all its items")]
-    UnreadItems { map: Arc<str> },
+    UnreadItems {
+        /// The name of the map's state.
+        map: Arc<str>,
+    },
+    /// The files would take too much memory.
     #[error("the items of {map} have more than {WORK_BYTES_MAX} bytes")]
-    TooLarge { map: Arc<str> },
+    TooLarge {
+        /// The name of the map's state.
+        map: Arc<str>,
+    },
     /// The template of the `ResultWriter` can't be evaluated.
     #[error("{cause}")]
-    Destination { cause: Arc<str> },
+    Destination {
+        /// The cause of the failed evaluation.
+        cause: Arc<str>,
+    },
 }
 
 impl Execution {
@@ -29,10 +41,7 @@ impl Execution {
     /// whose iterations haven't ended, or why it has none. They must run in their order. The execution doesn't wait for
     /// them, and can't continue afterwards.
     pub fn abandon_maps(&mut self) -> Vec<Result<Vec<TaskRequest>, String>> {
-        // An unfinished iteration is repeated as a whole, so the maps within it are left out.
-        let parent_of = |id: &BranchId| Some(self.branches.get(id)?.parent?.0);
-        let is_nested = |id| std::iter::successors(parent_of(id), parent_of).any(|parent| self.writes_files(parent));
-        let ids: Vec<BranchId> = self.branches.keys().filter(|id| !is_nested(id)).copied().collect();
+        let ids: Vec<BranchId> = self.branches.keys().copied().filter(|id| !self.is_in_writing_map(*id)).collect();
 
         let mut bytes_left = WORK_BYTES_MAX;
         let tasks = |id| {
@@ -43,19 +52,90 @@ impl Execution {
                 _ => return None,
             };
 
-            let writing = writing.map_err(|error| error.to_string());
-            Some(writing.map(|Writing { state, resource, files, .. }| {
-                files.into_iter().rev().map(|input| self.file_request(id, &state, &resource, input)).collect()
-            }))
+            Some(writing.map(|writing| self.write_requests(id, writing)).map_err(|error| error.to_string()))
         };
         ids.into_iter().filter_map(tasks).collect()
+    }
+
+    /// Returns, for each map with a `ResultWriter` that was aborted since the last call, the tasks that write its
+    /// results so far and the read items whose iterations haven't ended. They must run in their order.
+    ///
+    /// A timeout, a stop or the failure of another state aborts a map. The execution doesn't wait for the tasks, and
+    /// takes the same course whether or not this is called.
+    pub fn take_aborted_maps(&mut self) -> Vec<Result<Vec<TaskRequest>, PlanError>> {
+        let random = self.random.clone();
+        let last_id = self.last_id;
+        let created_bytes = self.created_bytes;
+
+        let mut bytes_left = WORK_BYTES_MAX;
+        let aborted = std::mem::take(&mut self.aborted_maps).into_iter();
+        let maps = aborted.filter_map(|(id, branch)| self.plan_aborted_map(id, branch, &mut bytes_left)).collect();
+
+        self.random = random;
+        self.last_id = last_id;
+        self.created_bytes = created_bytes;
+        maps
+    }
+
+    /// Drops the maps that [`Execution::take_aborted_maps`] would return, as a caller does after a replay.
+    pub fn forget_aborted_maps(&mut self) {
+        self.aborted_maps.clear();
+    }
+
+    /// Keeps the map of a branch that stops waiting for `pending`, if it has results that it won't write by itself.
+    pub(super) fn keep_aborted_map(&mut self, id: BranchId, pending: &Pending) {
+        let has_results = match pending {
+            Pending::Children(children) => children.map.as_ref().is_some_and(|run| run.started > 0 && has_files(run)),
+            Pending::Writing(..) | Pending::Failing(..) => true,
+            _ => false,
+        };
+        if has_results
+            && self.map_runs.is_running(id)
+            && !self.is_in_writing_map(id)
+            && let Some(branch) = self.branches.get(&id)
+        {
+            self.aborted_maps.push((id, Branch { pending: pending.clone(), ..branch.clone() }));
+        }
+    }
+
+    fn plan_aborted_map(
+        &mut self,
+        id: BranchId,
+        mut branch: Branch,
+        bytes_left: &mut usize,
+    ) -> Option<Result<Vec<TaskRequest>, PlanError>> {
+        // The writer's parameters need the branch as it was. After a catcher, the id belongs to a later state.
+        let pending = std::mem::take(&mut branch.pending);
+        let successor = self.branches.insert(id, branch);
+
+        let writing = match pending {
+            Pending::Writing(_, writing) => Some(Ok(*writing)),
+            Pending::Failing(_, failing) => Some(Ok(failing.writing)),
+            Pending::Children(children) => self.plan_unfinished_map(id, &children, bytes_left),
+            _ => None,
+        };
+        let requests = writing.map(|writing| Ok(self.write_requests(id, writing?)));
+
+        self.branches.remove(&id);
+        self.branches.extend(successor.map(|branch| (id, branch)));
+        requests
+    }
+
+    fn write_requests(&mut self, id: BranchId, Writing { state, resource, files, .. }: Writing) -> Vec<TaskRequest> {
+        files.into_iter().rev().map(|input| self.file_request(id, &state, &resource, input)).collect()
+    }
+
+    /// An unfinished iteration is repeated as a whole, so the maps within it write nothing.
+    fn is_in_writing_map(&self, id: BranchId) -> bool {
+        let parent_of = |id: &BranchId| Some(self.branches.get(id)?.parent?.0);
+        std::iter::successors(parent_of(&id), parent_of).any(|parent| self.writes_files(parent))
     }
 
     pub(super) fn writes_files(&self, id: BranchId) -> bool {
         let Some(Pending::Children(children)) = self.branches.get(&id).map(|branch| &branch.pending) else {
             return false;
         };
-        children.map.as_ref().and_then(|run| run.map.writer.as_ref()).is_some_and(|writer| writer.resource.is_some())
+        children.map.as_ref().is_some_and(has_files)
     }
 
     /// Returns `None` if the state writes no files.
@@ -107,6 +187,10 @@ impl Execution {
             Err(failure) => Err(PlanError::Destination { cause: failure.cause.unwrap_or_default() }),
         })
     }
+}
+
+fn has_files(run: &MapRun) -> bool {
+    run.map.writer.as_ref().is_some_and(|writer| writer.resource.is_some())
 }
 
 /// Returns JSON texts that an `ItemReader` can read: arrays, or objects for items with keys.

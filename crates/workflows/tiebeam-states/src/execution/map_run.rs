@@ -241,6 +241,11 @@ impl MapRuns {
         });
     }
 
+    /// Returns whether a branch has a run that hasn't succeeded or failed.
+    pub(super) fn is_running(&self, id: BranchId) -> bool {
+        self.current.get(&id).is_some_and(|run| self.runs[*run].state.status == RunStatus::Running)
+    }
+
     fn of_branch(&mut self, id: BranchId) -> Option<&mut MapRunReport> {
         self.runs.get_mut(*self.current.get(&id)?)
     }

@@ -124,11 +124,15 @@ impl Execution {
     /// Returns the progress of a state that ends with `status` while it waits for `pending`. Must be called before that
     /// is cancelled.
     pub(super) fn interrupt(&mut self, id: BranchId, pending: &Pending, status: RunStatus) -> Option<Progress> {
-        if let Pending::Failing(_, failing) = pending {
-            return self.interrupt(id, &Pending::Children(failing.children.clone()), status);
-        }
-
+        self.keep_aborted_map(id, pending);
         let map_run = self.leave_map_run(id, status);
+        if let Pending::Failing(_, failing) = pending {
+            return self.progress(id, &Pending::Children(failing.children.clone()), map_run);
+        }
+        self.progress(id, pending, map_run)
+    }
+
+    fn progress(&mut self, id: BranchId, pending: &Pending, map_run: Option<usize>) -> Option<Progress> {
         let Held { failed: mut unfinished, queued } = self.redrive.held.remove(&id).unwrap_or_default();
         match pending {
             Pending::Children(children) => {

@@ -10,6 +10,7 @@ mod compaction;
 mod deadlines;
 mod full_journal;
 mod reports;
+mod unfinished_maps;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -275,6 +276,8 @@ impl Runner {
         for recorded in journal.effective() {
             self.interpret(recorded.at_ms, &recorded.event, |_| false).await?;
         }
+        // Their files were written before these events were recorded.
+        self.execution.forget_aborted_maps();
         self.inherit_children();
         self.inherited_tasks = self.execution.tasks().keys().copied().collect();
         self.truncated_rows = self.execution.truncated_rows();
@@ -504,6 +507,8 @@ impl Runner {
         if self.unwritten.iter().map(Event::approximate_bytes).sum::<usize>() > RECORD_BYTES_MAX {
             return self.end_as_full(recorded_compensation).await;
         }
+        // This comes before the record, so that the next leader repeats it if this node dies.
+        self.save_aborted_maps().await;
 
         let mut events = std::mem::take(&mut self.unwritten);
         if !events.last().is_some_and(Event::is_end) {

@@ -1,5 +1,6 @@
 //! Tests the engine with a log in memory and injected faults.
 
+mod aborted_maps;
 mod clocks;
 mod compensations;
 mod executions;

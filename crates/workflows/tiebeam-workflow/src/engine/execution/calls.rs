@@ -74,6 +74,12 @@ impl Runner {
         self.running.retain(|_, task| task.child.is_some());
     }
 
+    /// As [`Runner::stop_requests`], for the tasks that the execution no longer waits for.
+    pub(super) fn stop_unneeded_requests(&mut self) {
+        let tasks = self.execution.tasks();
+        self.running.retain(|id, task| task.child.is_some() || tasks.contains_key(id));
+    }
+
     /// Notes the children for which the journal waits. Their tasks may be abandoned before this run starts them.
     pub(super) fn inherit_children(&mut self) {
         let children = self.calls().filter_map(|(id, task)| Some((*id, Child::of(task)?.ok()?)));
@@ -112,7 +118,7 @@ impl Runner {
 
         let work = match child {
             Some(child) => self.start_child(child, self.execution.attempts(request)),
-            None => self.call(request),
+            None => self.call_with_key(request, self.key(request)),
         };
         let context = RequestContext::new(self.execution.definition(), self.id.as_str().into(), self.started_ms);
         let work = context.scope(work);
@@ -139,13 +145,15 @@ impl Runner {
         }
     }
 
-    pub(super) fn call(&self, request: &TaskRequest) -> Work {
-        let TaskRequest { state, entry, attempt, resource, input, timeout_seconds, .. } = request.clone();
-        let mut key = format!("{}/{entry}{}", self.id, if request.is_compensation { "/undo" } else { "" });
-        if is_file_task(&resource) {
-            // A map reads and writes several files in one entry into its state.
-            key = format!("{key}/{}", request.id.0);
-        }
+    /// Returns the idempotency key of a task.
+    pub(super) fn key(&self, request: &TaskRequest) -> String {
+        let key = format!("{}/{}{}", self.id, request.entry, if request.is_compensation { "/undo" } else { "" });
+        // A map reads and writes several files in one entry into its state.
+        if is_file_task(&request.resource) { format!("{key}/{}", request.id.0) } else { key }
+    }
+
+    pub(super) fn call_with_key(&self, request: &TaskRequest, key: String) -> Work {
+        let TaskRequest { state, attempt, resource, input, timeout_seconds, .. } = request.clone();
         let call = TaskCall { key, state, attempt, resource, input, timeout_seconds };
         self.registry.dispatch(call, request.credentials.as_ref())
     }
