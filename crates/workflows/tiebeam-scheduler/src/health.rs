@@ -82,7 +82,8 @@ fn failing(name: &str, cause: String) -> ClusterProblem {
 /// Reports a schedule whose last runs were skipped, if the next one would be too.
 fn skipping(StoredSchedule { spec, runs, at_ms, .. }: &StoredSchedule) -> Option<ClusterProblem> {
     let last = runs.recent.front().filter(|run| run.outcome == RunOutcome::Skipped && run.count >= SKIPPED_MIN)?;
-    let cause = runs.overlap(spec).filter(|cause| last.reason.as_ref() == Some(cause)).or_else(|| runs.overflow())?;
+    let overlap = runs.overlap(spec).filter(|cause| last.reason.as_ref() == Some(cause));
+    let cause = overlap.or_else(|| runs.overflow()).or_else(|| runs.unfinished_cancellation())?;
     let began_ms = runs.recent.get(1).map_or(*at_ms, |before| before.at_ms);
     if last.at_ms.saturating_sub(began_ms) < SKIPPING_MS_MIN {
         return None;
@@ -97,7 +98,7 @@ fn skipping(StoredSchedule { spec, runs, at_ms, .. }: &StoredSchedule) -> Option
 mod tests {
     use std::time::Duration;
 
-    use tiebeam_api::schedule::ScheduleSpec;
+    use tiebeam_api::schedule::{Overlap, ScheduleSpec};
 
     use super::*;
 
@@ -131,6 +132,19 @@ mod tests {
         schedule.runs.running = None;
         round(&mut schedule, 80_000, Ok(()));
         assert_eq!(kind(&schedule, &healthy, 80_000).await, None);
+    }
+
+    #[tokio::test]
+    async fn schedule_is_skipping_while_its_cancelled_run_does_not_end() {
+        let mut schedule = every_ten_seconds();
+        schedule.spec.overlap = Overlap::Cancel;
+        round(&mut schedule, 10_000, Ok(()));
+        schedule.runs.running.as_mut().unwrap().is_cancelled = true;
+
+        for now_ms in (20_000..=70_000).step_by(10_000) {
+            round(&mut schedule, now_ms, Ok(()));
+        }
+        assert_eq!(kind(&schedule, &Arc::default(), 70_000).await.unwrap(), SKIPPING.kind);
     }
 
     #[tokio::test]

@@ -28,6 +28,10 @@ const ATTRIBUTE: &str = "tiebeam.schedule";
 /// The number of times of a backfill for which one round looks whether they have run.
 const LOOKUPS_PER_ROUND: usize = 100;
 
+/// The statuses of a run that later ones overlap. An instance passes through them in this order, so a change between
+/// two searches doesn't hide it.
+const AT_WORK: [Status; 2] = [Status::Running, Status::Compensating];
+
 /// Describes why a run hasn't started.
 enum StartFailure {
     /// It will be tried again.
@@ -103,7 +107,8 @@ pub(crate) async fn decide(
     Ok(!is_due || schedule.runs.decide(&schedule.spec, timetable, now_ms))
 }
 
-/// Looks which run hasn't finished, if the overlap policy depends on it. A stuck instance hasn't.
+/// Looks which run is at work, if the overlap policy depends on it. A stuck instance is a dead letter like a failed
+/// one, and counts only once it is retried.
 pub(crate) async fn update_running(workflows: &Workflows, schedule: &mut StoredSchedule) -> Result<(), WorkflowsError> {
     let StoredSchedule { spec, runs, .. } = schedule;
     if spec.overlap == Overlap::Allow {
@@ -111,11 +116,12 @@ pub(crate) async fn update_running(workflows: &Workflows, schedule: &mut StoredS
     }
     if let Some(running) = &runs.running {
         let status = workflows.status(&running.id).await?.map(|instance| instance.status);
-        if matches!(status, Some(status) if !status.is_finished()) {
+        if status.is_some_and(|status| AT_WORK.contains(&status)) {
             return Ok(());
         }
         // An instance that was removed can't be retried either.
         runs.are_all_completed &= matches!(status, None | Some(Status::Completed));
+        tracing::debug!(schedule = spec.name, instance = running.id, ?status, "run holds back no later ones any more");
         runs.running = None;
     }
     if !runs.are_all_completed && runs.starting.is_none() {
@@ -124,10 +130,9 @@ pub(crate) async fn update_running(workflows: &Workflows, schedule: &mut StoredS
     Ok(())
 }
 
-/// Searches all runs of a schedule, since an operator may retry any that has failed.
+/// Searches all runs of a schedule, since an operator may retry any that has failed or is stuck.
 async fn find_unfinished(workflows: &Workflows, spec: &ScheduleSpec) -> Result<Option<Running>, WorkflowsError> {
-    // An instance passes through the statuses in this order, so a change between two searches doesn't hide it.
-    for status in [Status::Running, Status::Compensating, Status::Stuck] {
+    for status in AT_WORK {
         let mut search = Search::default().attribute(ATTRIBUTE, &spec.name).status(status);
         search.limit = 1;
         if let Some(found) = workflows.search(&search).await?.pop() {
@@ -310,6 +315,31 @@ mod tests {
                 hourly.finish(1).await;
             }
             assert_eq!(hourly.run_at(3).await, after_its_end, "{overlap}");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn stuck_run_holds_back_later_ones_only_while_it_is_retried() {
+        const STUCK: &str = "StartAt: A\nStates:\n  A: {Type: Task, Resource: 'signal:go', Next: B, Compensate: \
+            {Resource: 'signal:undo', TimeoutSeconds: 60, Retry: [{ErrorEquals: [States.ALL], MaxAttempts: 0}]}}\n  \
+            B: {Type: Fail}\n";
+
+        for overlap in [Overlap::Skip, Overlap::QueueOne, Overlap::QueueAll, Overlap::Cancel] {
+            let mut hourly = Hourly::new(overlap, 0).await;
+            hourly.kit.workflows().deploy("stuck", STUCK).await.unwrap();
+            hourly.schedule.spec.workflow = Some("stuck".to_owned());
+            assert_eq!(hourly.run_at(1).await, Some(1));
+            hourly.finish(1).await;
+            hourly.kit.skip(Duration::from_secs(120)).await;
+
+            hourly.schedule.spec.workflow = Some("waits".to_owned());
+            assert_eq!(hourly.run_at(2).await, Some(2), "{overlap}");
+            let first = hourly.kit.workflows().status(&hourly.id(1)).await.unwrap().unwrap();
+            assert_eq!(first.status, Status::Stuck, "{overlap}");
+
+            hourly.finish(2).await;
+            hourly.kit.workflows().retry(&hourly.id(1)).await.unwrap();
+            assert_eq!(hourly.run_at(3).await, None, "{overlap}");
         }
     }
 

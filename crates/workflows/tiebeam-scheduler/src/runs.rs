@@ -41,7 +41,7 @@ pub(crate) struct Runs {
     pub(crate) starting: Option<DueRun>,
     /// The error of the last attempt to start that run.
     pub(crate) start_error: Option<String>,
-    /// The run that started last, or an earlier one that was retried, until it is known to have finished.
+    /// The run that started last, or an earlier one that was retried, until it is known to be finished or stuck.
     pub(crate) running: Option<Running>,
     /// The latest outcome first.
     pub(crate) recent: VecDeque<ScheduleRun>,
@@ -173,6 +173,12 @@ impl Runs {
     /// Returns the reason why a further waiting run would displace another one.
     pub(crate) fn overflow(&self) -> Option<String> {
         (self.waiting.len() >= WAITING_MAX).then(|| format!("{WAITING_MAX} runs are waiting, the limit"))
+    }
+
+    /// Returns the reason why runs wait although the present one was cancelled for them.
+    pub(crate) fn unfinished_cancellation(&self) -> Option<String> {
+        let cancelled = self.running.as_ref().filter(|running| running.is_cancelled && !self.waiting.is_empty())?;
+        Some(format!("{} was cancelled and hasn't finished", cancelled.id))
     }
 
     /// Returns whether a run that is due now would wait until another one has ended by itself.
