@@ -7,12 +7,13 @@ mod queries;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use tiebeam_topics::item::ItemId;
 use tiebeam_wire::codec;
 
 pub(crate) use self::attempts::{Cause, Failure};
 pub(crate) use self::cleaning::Cleaner;
 pub(crate) use self::queries::page;
-use crate::effects::{ActorId, Destination, Effects, Message, Timer};
+use crate::effects::{ActorId, Destination, Effects, Message, Publication, Timer};
 use crate::job::{Reply, Snapshot};
 use crate::limits::{OUTBOX_MAX, millis};
 use crate::overlay::Overlay;
@@ -161,15 +162,27 @@ impl Database {
         row.is_some() || mailbox.is_some()
     }
 
-    /// Carries out the effects of a method of the actor with `number`, which had `event_count` events before.
-    pub(crate) fn apply(&mut self, actor: &ActorId, (number, event_count): (u64, u64), effects: Effects) {
+    /// Carries out the effects of a method of the actor with `number`, which had `event_count` events before. `call`
+    /// identifies a call with an idempotency key.
+    pub(crate) fn apply(
+        &mut self,
+        actor: &ActorId,
+        (number, event_count): (u64, u64),
+        call: Option<ItemId>,
+        effects: Effects,
+    ) {
         let Effects { messages, records, workflows, signals, timers, rows, events, .. } = effects;
 
         for message in messages {
             self.send(Outgoing::Message(message));
         }
-        for record in records {
-            self.send(Outgoing::Record { kind: actor.kind.clone(), at_ms: self.now_ms, record });
+        for (index, record) in (0..).zip(records) {
+            let kind = actor.kind.clone();
+            let at_ms = self.now_ms;
+            match call.map(|call| item_of(call, index, &record)) {
+                Some(id) => self.send(Outgoing::Item { kind, at_ms, record, id: id.to_bytes() }),
+                None => self.send(Outgoing::Record { kind, at_ms, record }),
+            }
         }
         for start in workflows {
             self.send(Outgoing::Workflow { from: actor.clone(), start });
@@ -421,4 +434,11 @@ impl Database {
 pub(crate) fn missed_ticks(timer: &Timer, at_ms: i64) -> u64 {
     let ticks = timer.period_ms.and_then(|period_ms| at_ms.saturating_sub(timer.due_ms).checked_div(period_ms));
     ticks.map_or(0, |ticks| ticks.try_into().unwrap_or(0))
+}
+
+/// Identifies the record at `index` of a call, which runs again after a restore of an earlier state. The content counts
+/// too, because callers may use an idempotency key for other work once it has expired.
+fn item_of(call: ItemId, index: u64, Publication { topic, key, value, .. }: &Publication) -> ItemId {
+    let parts = [&call.to_bytes()[..], &index.to_be_bytes(), topic.as_bytes(), key.as_bytes(), value.as_bytes()];
+    ItemId::derive("publication", &parts)
 }

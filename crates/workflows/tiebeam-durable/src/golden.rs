@@ -154,3 +154,10 @@ fn signals_and_listed_methods_match_golden_bytes() {
     let signature = Signature { docs: "d".into(), arguments: "a".into(), reply: "r".into() };
     assert_eq!(row(&HttpMethod { kind: "k".into(), name: "n".into(), signature }), "1 1 k 1 n 1 d 1 a 1 r");
 }
+
+#[test]
+fn record_with_the_id_of_its_item_matches_golden_bytes() {
+    let record = of(json!({ "topic": "t", "key": "k", "value": "v", "event": null }));
+    let outgoing = Outgoing::Item { kind: "kind".into(), at_ms: 3, record, id: [7; 16] };
+    assert_eq!(row(&outgoing), "1 4 4 kind 6 1 t 1 k 1 v 0 7 7 7 7 7 7 7 7 7 7 7 7 7 7 7 7");
+}

@@ -128,6 +128,8 @@ pub(crate) enum Outgoing {
     Workflow { from: ActorId, start: WorkflowStart },
     // Needs cluster version 4. The key is random, and lets the instance recognise a repetition.
     Signal { from: ActorId, key: [u64; 2], signal: WorkflowSignal },
+    // Needs cluster version 5. A record with the id of its item.
+    Item { kind: String, at_ms: i64, record: Publication, id: [u8; 16] },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -215,7 +217,7 @@ impl Outgoing {
     pub(crate) fn destination(&self) -> Destination {
         match self {
             Self::Message(message) => Destination::Partition(message.to.partition()),
-            Self::Record { record, .. } => Destination::Topic(record.topic.clone()),
+            Self::Record { record, .. } | Self::Item { record, .. } => Destination::Topic(record.topic.clone()),
             Self::Workflow { start, .. } => Destination::Workflow(start.name.clone()),
             Self::Signal { signal, .. } => Destination::Workflow(signal.workflow.clone()),
         }
@@ -227,7 +229,7 @@ impl Outgoing {
             Self::Message(Message { to: actor, .. })
             | Self::Workflow { from: actor, .. }
             | Self::Signal { from: actor, .. } => &actor.kind,
-            Self::Record { kind, .. } => kind,
+            Self::Record { kind, .. } | Self::Item { kind, .. } => kind,
         }
     }
 }

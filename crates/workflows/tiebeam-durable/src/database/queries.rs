@@ -100,7 +100,9 @@ impl Database {
                     let cause = timer.map(|name| format!(" of the timer {name}")).unwrap_or_default();
                     (message.to.key, format!("{}{cause}", message.method), message.arguments)
                 }
-                Outgoing::Record { record, .. } => (record.key, format!("record for {}", record.topic), record.value),
+                Outgoing::Record { record, .. } | Outgoing::Item { record, .. } => {
+                    (record.key, format!("record for {}", record.topic), record.value)
+                }
                 Outgoing::Workflow { from, start } => (from.key, format!("start of {}", start.name), start.input),
                 Outgoing::Signal { from, signal, .. } => {
                     (from.key, format!("signal {} for {}", signal.name, signal.id), signal.payload)

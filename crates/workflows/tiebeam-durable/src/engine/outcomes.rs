@@ -3,6 +3,7 @@
 use std::sync::atomic::Ordering;
 
 use tiebeam_actor::Pid;
+use tiebeam_topics::item::ItemId;
 use tiebeam_wire::ClusterVersion;
 
 use super::jobs::{Returned, Started, Work};
@@ -79,7 +80,8 @@ impl Engine {
                 deletes = effects.deletes;
                 let outboxes =
                     effects.workflows.iter().map(|start| Destination::Workflow(start.name.clone())).collect();
-                self.database.apply(&actor, (number, event_count), *effects);
+                let call = if effects.records.is_empty() { None } else { self.current_call(&actor) };
+                self.database.apply(&actor, (number, event_count), call, *effects);
                 self.hold_current_call(&actor, outboxes);
                 event_count += events;
             }
@@ -109,6 +111,14 @@ impl Engine {
             self.handle_obstacle(&actor, host, number, obstacle);
         }
         self.release(actor);
+    }
+
+    /// Identifies the actor's first work if that is a call with an idempotency key, and all cores can read such ids.
+    fn current_call(&self, actor: &ActorId) -> Option<ItemId> {
+        match self.active.get(actor)?.queue.front()? {
+            Work::Call(ticket, _) if self.group.cluster_version() >= ClusterVersion::V5 => ticket.item(),
+            _ => None,
+        }
     }
 
     /// Returns false if a step has a signal, which the cores of an older cluster couldn't read from its outbox. The

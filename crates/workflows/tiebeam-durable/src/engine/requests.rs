@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde::Serialize;
+use tiebeam_topics::item::ItemId;
 use tiebeam_wire::ClusterVersion;
 use tokio::sync::oneshot;
 
@@ -39,6 +40,11 @@ pub(super) type OpenRequests = BTreeMap<Ticket, (u64, Vec<oneshot::Sender<Respon
 impl Ticket {
     const fn retention(&self) -> Duration {
         if self.sequence.is_some() { SESSION_RETENTION } else { KEY_RETENTION }
+    }
+
+    /// Returns an id that covers the actor and the idempotency key; `None` for a request in a session.
+    pub(super) fn item(&self) -> Option<ItemId> {
+        self.sequence.is_none().then(|| ItemId::derive("call", &[&self.key.0]))
     }
 
     /// Returns whether repetitions get this reply. A panic has changed nothing, and the code may be repaired before a

@@ -7,6 +7,7 @@
 //! attempt would otherwise take the later row's record for that of the refused one.
 
 use tiebeam_topics::batch::Record;
+use tiebeam_topics::item::ItemId;
 use tiebeam_topics::partition_of;
 use tiebeam_topics::producer::{OpenError, Producer};
 use tiebeam_world::{error_chain, lock};
@@ -79,7 +80,7 @@ impl Task {
     /// Keeps the first rows of the outbox for a test.
     pub(super) fn store_records(&self, records: &MemoryRecords, rows: Vec<Outgoing>) {
         for (number, row) in (self.outbox.first..).zip(rows) {
-            if let Outgoing::Record { at_ms, record, .. } = row {
+            if let Outgoing::Record { at_ms, record, .. } | Outgoing::Item { at_ms, record, .. } = row {
                 lock(records).insert((record.topic.clone(), at_ms, self.partition, number), record);
             }
         }
@@ -135,17 +136,22 @@ impl Task {
 }
 
 fn to_record(row: &Outgoing) -> Option<Record> {
-    let Outgoing::Record { kind, at_ms, record } = row else { return None };
+    let (Outgoing::Record { kind, at_ms, record } | Outgoing::Item { kind, at_ms, record, .. }) = row else {
+        return None;
+    };
     let mut sent =
         Record::new(record.value.clone()).with_key(record.key.clone()).with_header("actor-kind", kind.clone());
     sent.timestamp_ms = *at_ms;
     if let Some(number) = record.event {
         sent = sent.with_header("event-number", number.to_string());
     }
+    if let Outgoing::Item { id, .. } = row {
+        ItemId::from_bytes(*id).attach(&mut sent);
+    }
     Some(sent)
 }
 
 fn partition(row: &Outgoing, partitions: usize) -> usize {
-    let Outgoing::Record { record, .. } = row else { return 0 };
+    let (Outgoing::Record { record, .. } | Outgoing::Item { record, .. }) = row else { return 0 };
     partition_of(record.key.as_bytes(), partitions as u32) as usize
 }

@@ -56,7 +56,7 @@ impl Task {
             let sent = match row {
                 Outgoing::Workflow { start, .. } => self.start_workflow(start).await,
                 Outgoing::Signal { key, signal, .. } => self.signal_workflow(signal, *key).await,
-                Outgoing::Message(_) | Outgoing::Record { .. } => Ok(()),
+                Outgoing::Message(_) | Outgoing::Record { .. } | Outgoing::Item { .. } => Ok(()),
             };
             let refusal = match sent {
                 Ok(()) => None,
