@@ -10,6 +10,7 @@ use lapin::ExchangeKind;
 use lapin::options::ExchangeDeclareOptions;
 use lapin::types::FieldTable;
 use tiebeam_bridge::{BridgeContext, BridgeError, Origin, Outbound, Rejection, Sink};
+use tiebeam_topics::item::ItemId;
 use tiebeam_world::lock;
 
 use crate::broker::Broker;
@@ -163,7 +164,10 @@ impl RabbitSink {
                 return Ok(None);
             }
             if let (None, Some(Origin { incarnation, partition, .. })) = (record.header(MESSAGE_ID), origin) {
-                let id = id.insert(format!("{:x}-{incarnation}-{partition}-{}", context.id, record.offset));
+                let id = id.insert(match ItemId::carried_by(record) {
+                    Some(item) => format!("{:x}-{item}", context.id),
+                    None => format!("{:x}-{incarnation}-{partition}-{}", context.id, record.offset),
+                });
                 passed = passed.with_id(record, id);
             }
             via = Some(passed.header_after(place));
