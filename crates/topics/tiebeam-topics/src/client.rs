@@ -12,6 +12,7 @@ mod ownership;
 mod partition;
 mod produce;
 mod publish;
+mod publish_once;
 mod read;
 mod settings;
 mod status;

@@ -78,6 +78,21 @@ impl Topics {
     pub fn publish_all_delayed<'a>(
         &'a self,
         topic: &'a str,
+        records: Vec<(Option<u32>, Record)>,
+        delay: Duration,
+    ) -> BoxFuture<'a, Result<(), PublishError>> {
+        self.publish_all_delayed_for(None, topic, records, delay)
+    }
+
+    /// As [`Topics::publish_all_delayed`]. A `request` is recognised as by [`Topics::publish_all_once`].
+    ///
+    /// # Errors
+    /// [`PublishError`] says whether some records may be kept nevertheless.
+    #[doc(hidden)]
+    pub fn publish_all_delayed_for<'a>(
+        &'a self,
+        request: Option<ItemId>,
+        topic: &'a str,
         mut records: Vec<(Option<u32>, Record)>,
         delay: Duration,
     ) -> BoxFuture<'a, Result<(), PublishError>> {
@@ -110,7 +125,11 @@ impl Topics {
                 let schedule = Schedule { time_ms, timestamp_ms: record.timestamp_ms, partition };
                 (Some(INTAKE), schedule.attach(record))
             });
-            self.acting_for(Owner::Delays).publish_all(&queues, scheduled.collect()).await.map(drop)
+            let topics = self.acting_for(Owner::Delays);
+            match request {
+                Some(request) => topics.publish_all_once(&queues, scheduled.collect(), request).await.map(drop),
+                None => topics.publish_all(&queues, scheduled.collect()).await.map(drop),
+            }
         })
     }
 

@@ -43,7 +43,7 @@ impl ItemId {
             hasher.update(part);
         }
         let digest = hasher.finalize();
-        Self(u128::from_be_bytes(*digest.first_chunk().expect("SHA-256 has 32 bytes")))
+        Self::from_bytes(*digest.first_chunk().expect("SHA-256 has 32 bytes"))
     }
 
     /// Makes the id of a new item.
@@ -81,6 +81,12 @@ impl ItemId {
         let value = Some(self.header_for(record).into());
         record.headers.retain(|header| header.key != ITEM_HEADER);
         record.headers.push(Header { key: ITEM_HEADER.to_owned(), value });
+    }
+
+    /// Reads what [`ItemId::to_bytes`] has returned.
+    #[must_use]
+    pub const fn from_bytes(bytes: [u8; 16]) -> Self {
+        Self(u128::from_be_bytes(bytes))
     }
 
     /// Returns the id in big-endian order.

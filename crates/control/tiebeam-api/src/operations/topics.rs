@@ -132,6 +132,9 @@ crate::operations! {
     }
 
     /// Publishes records, and returns their positions once they are on the disks of a majority.
+    ///
+    /// Requests of one caller with the same header `Idempotency-Key` and the same body count once, and get the same
+    /// positions.
     PublishRecords: POST "/api/topics/{topic}/records" -> Json<Vec<RecordPosition>> {
         role: Operator,
         audit: Remote,
@@ -146,6 +149,8 @@ crate::operations! {
     }
 
     /// Publishes records that enter the topic after a delay. Returns once they are on the disks of a majority.
+    ///
+    /// Requests of one caller with the same header `Idempotency-Key` and the same body count once.
     PublishDelayedRecords: POST "/api/topics/{topic}/delayed-records" -> Json<RecordCount> {
         role: Operator,
         audit: Remote,

@@ -5,6 +5,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use bytes::Bytes;
+use serde::Serialize;
 use tiebeam_admin::{Call, Operations, Problem};
 use tiebeam_api::operations::{PublishDelayedRecords, PublishRecords, ReadRecords};
 use tiebeam_api::{
@@ -14,6 +15,7 @@ use tiebeam_api::{
 use tiebeam_rights::Action::{Read, Write};
 use tiebeam_rights::Direction;
 use tiebeam_topics::batch::{Header, Record};
+use tiebeam_topics::item::ItemId;
 use tiebeam_topics::{Offset, Page, ReadOptions, Start, Topics};
 
 use super::access::on_topic;
@@ -106,24 +108,70 @@ fn describe_losses(lost: &BTreeMap<u32, Range<Offset>>) -> String {
     format!("records were deleted unread in {}", parts.join(", "))
 }
 
-async fn publish(topics: Topics, _: Call, request: PublishRecords) -> Result<Vec<RecordPosition>, Problem> {
-    let mut records = read_records(request.records.records)?;
-    topics.encode_json(&request.topic, &mut records).await.map_err(publish_problem)?;
-    let positions = topics.publish_all(&request.topic, records).await.map_err(publish_problem)?;
+async fn publish(topics: Topics, call: Call, request: PublishRecords) -> Result<Vec<RecordPosition>, Problem> {
+    let PublishRecords { topic, records, .. } = request;
+    let id = identify_request(&topics, &call, &topic, &records).await?;
+    let records = prepare_records(&topics, &topic, id, records.records).await?;
+
+    let positions = match id {
+        Some(id) => topics.publish_all_once(&topic, records, id).await,
+        None => topics.publish_all(&topic, records).await,
+    };
     Ok(positions
+        .map_err(publish_problem)?
         .into_iter()
         .map(|position| RecordPosition { partition: position.partition, offset: position.offset.get() })
         .collect())
 }
 
-async fn publish_delayed(topics: Topics, _: Call, request: PublishDelayedRecords) -> Result<RecordCount, Problem> {
-    let DelayedRecords { delay_ms, records } = request.records;
+async fn publish_delayed(topics: Topics, call: Call, request: PublishDelayedRecords) -> Result<RecordCount, Problem> {
+    let PublishDelayedRecords { topic, records, .. } = request;
+    let id = identify_request(&topics, &call, &topic, &records).await?;
+    let DelayedRecords { delay_ms, records } = records;
+    let records = prepare_records(&topics, &topic, id, records).await?;
+
     let count = RecordCount { records: records.len() as u64 };
-    let mut records = read_records(records)?;
-    topics.encode_json(&request.topic, &mut records).await.map_err(publish_problem)?;
     let delay = Duration::from_millis(delay_ms);
-    topics.publish_all_delayed(&request.topic, records, delay).await.map_err(publish_problem)?;
+    topics.publish_all_delayed_for(id, &topic, records, delay).await.map_err(publish_problem)?;
     Ok(count)
+}
+
+/// Returns the id that all repetitions of a request with an `Idempotency-Key` share. It covers the caller and the body,
+/// so that a key which two programs choose by chance loses no record.
+async fn identify_request(
+    topics: &Topics,
+    call: &Call,
+    topic: &str,
+    body: &(impl Serialize + Sync),
+) -> Result<Option<ItemId>, Problem> {
+    let Some(key) = call.idempotency_key()?.filter(|key| !key.is_empty()) else { return Ok(None) };
+    if !topics.has_item_ids().await.map_err(topic_problem)? {
+        call.warn("Idempotency-Key has no effect on publishing yet; hint: tiebeam upgrade finalize");
+        return Ok(None);
+    }
+
+    let body = serde_json::to_vec(body).map_err(Problem::internal)?;
+    let parts = [call.caller().name().as_bytes(), topic.as_bytes(), key.as_bytes(), &body];
+    Ok(Some(ItemId::derive("request", &parts)))
+}
+
+/// Returns the records as `topic` stores them, each with its requested partition.
+async fn prepare_records(
+    topics: &Topics,
+    topic: &str,
+    request: Option<ItemId>,
+    records: Vec<NewRecord>,
+) -> Result<Vec<(Option<u32>, Record)>, Problem> {
+    let mut records = read_records(records)?;
+    topics.encode_json(topic, &mut records).await.map_err(publish_problem)?;
+
+    // A partition forgets requests after a while, and in a restore. A later repetition is still the same items.
+    if let Some(request) = request {
+        for (number, (_, record)) in (0_u64..).zip(&mut records) {
+            ItemId::derive("published", &[&request.to_bytes(), &number.to_be_bytes()]).attach(record);
+        }
+    }
+    Ok(records)
 }
 
 fn read_records(records: Vec<NewRecord>) -> Result<Vec<(Option<u32>, Record)>, Problem> {

@@ -17,7 +17,7 @@ use crate::schema::SchemaError;
 use crate::{Position, TimestampLimits};
 
 /// How long publishing waits for acknowledgements. Longer than a failover takes.
-const PUBLISH_TIMEOUT: Duration = Duration::from_secs(30);
+pub(super) const PUBLISH_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The same for a client from [`Topics::patient`].
 const PATIENT_TIMEOUT: Duration = Duration::from_hours(24);
@@ -183,11 +183,12 @@ impl Topics {
         })
     }
 
-    async fn check_and_publish(
+    /// Checks that `topic` takes all `records`, and gives the present time to those without one. Returns the topic.
+    pub(super) async fn prepare_records(
         &self,
         topic: &str,
-        mut records: Vec<(Option<u32>, Record)>,
-    ) -> Result<Vec<Position>, PublishError> {
+        records: &mut [(Option<u32>, Record)],
+    ) -> Result<Arc<TopicEntry>, PublishError> {
         self.check_may_write(topic)?;
         let entry = self.entry_without_budget(topic).await?;
         let TopicEntry { meta, settings, .. } = &*entry;
@@ -203,7 +204,17 @@ impl Topics {
             }
             check_publishable(&entry, number, *partition, record, timestamps)?;
         }
-        self.check_schemas(&entry, &records).await?;
+        self.check_schemas(&entry, records).await?;
+        Ok(entry)
+    }
+
+    async fn check_and_publish(
+        &self,
+        topic: &str,
+        mut records: Vec<(Option<u32>, Record)>,
+    ) -> Result<Vec<Position>, PublishError> {
+        let entry = self.prepare_records(topic, &mut records).await?;
+        let TopicEntry { meta, settings, .. } = &*entry;
 
         let producer = self.producer(meta)?;
         producer.set_settings(Arc::clone(settings));
