@@ -12,7 +12,9 @@ use tiebeam_wire::codec::{self, DecodeError};
 use tiebeam_wire::{GroupId, NodeId};
 
 use crate::Offset;
+use crate::batch::Record;
 use crate::internal::InternalTopic;
+use crate::item::ItemId;
 pub use crate::partition::Retention;
 use crate::schema::Schemas;
 use crate::settings::{SettingChanges, SettingError, TopicConfig, TopicSettings};
@@ -136,6 +138,11 @@ impl TopicEntry {
     pub fn incarnation_at(&self, partition: u32, offset: Offset) -> u64 {
         let present = self.meta.partitions.first().map_or(0, |first| first.group.0);
         self.settings.lineage.incarnation_at(partition, offset).unwrap_or(present)
+    }
+
+    /// Returns the id of a record that was read from `partition`.
+    pub(crate) fn item_id(&self, partition: u32, record: &Record) -> ItemId {
+        ItemId::of(self.incarnation_at(partition, record.offset), partition, record)
     }
 
     /// Returns whether a [`Retention`] of cluster version 2 says all about its settings.

@@ -3,6 +3,7 @@
 mod cursor;
 mod done_records;
 mod groups;
+mod items;
 mod losses;
 mod members;
 mod metrics;

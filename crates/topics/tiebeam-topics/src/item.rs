@@ -6,16 +6,12 @@
 mod lineage;
 
 use std::fmt;
-use std::time::Duration;
 
 use sha2::{Digest as _, Sha256};
-use tiebeam_wire::ClusterVersion;
 use tiebeam_wire::checksum::crc32c;
 
 pub use self::lineage::Lineage;
-use crate::Topics;
-use crate::batch::{Header, Record};
-use crate::catalog::{TopicEntry, TopicError};
+use crate::batch::{Header, ORIGIN_TOPIC_HEADER, Record};
 
 /// The header that holds `ID.CHECKSUM`, in 32 and 8 hexadecimal digits.
 ///
@@ -25,9 +21,6 @@ pub const ITEM_HEADER: &str = "tiebeam-item";
 
 /// The number of hexadecimal digits of an [`ItemId`].
 const ID_DIGITS: usize = 32;
-
-/// How long a node may take to name the cluster's version.
-const VERSION_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Identifies an item. All records of the item have the same id, and no other record has it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -51,15 +44,13 @@ impl ItemId {
         Self(u128::from(tiebeam_world::random()) << 64 | u128::from(tiebeam_world::random()))
     }
 
-    /// Returns the id of a record that was read from `partition` of `topic`.
-    #[must_use]
-    pub fn of(topic: &TopicEntry, partition: u32, record: &Record) -> Self {
+    /// Returns the id of a record that was read from `partition`, and first stored by this `incarnation` of its topic.
+    pub(crate) fn of(incarnation: u64, partition: u32, record: &Record) -> Self {
         if let Some(id) = Self::carried_by(record) {
             return id;
         }
 
         // A recovery uses offsets again within one incarnation. The timestamp and the content tell such records apart.
-        let incarnation = topic.incarnation_at(partition, record.offset);
         let place = [incarnation, partition.into(), record.offset.get(), record.timestamp_ms.cast_unsigned()];
         Self::derive("record", &[place.map(u64::to_be_bytes).as_flattened(), &content_checksums(record)])
     }
@@ -70,13 +61,17 @@ impl ItemId {
         if tiebeam_world::mutation("key-from-position") {
             return None;
         }
-        let header = record.header(ITEM_HEADER)?;
+
+        // Each failure is an item of its own. A redrive removes the letter's headers, and so brings the id back.
+        let last =
+            record.headers.iter().rfind(|header| header.key == ITEM_HEADER || header.key == ORIGIN_TOPIC_HEADER)?;
+        let header = last.value.as_ref().filter(|_| last.key == ITEM_HEADER)?;
         let digits = str::from_utf8(header.get(..ID_DIGITS)?).ok()?;
         let id = Self(u128::from_str_radix(digits, 16).ok()?);
         (*header == id.header_for(record)).then_some(id)
     }
 
-    /// Writes the id into `record`, whose key and value must be final. Needs [`Topics::has_item_ids`].
+    /// Writes the id into `record`, whose key and value must be final. Needs [`has_item_ids`](crate::Topics::has_item_ids).
     pub fn attach(self, record: &mut Record) {
         let value = Some(self.header_for(record).into());
         record.headers.retain(|header| header.key != ITEM_HEADER);
@@ -113,32 +108,6 @@ impl fmt::Display for ItemId {
     }
 }
 
-impl Topics {
-    /// Returns the idempotency key of a record that was read from `partition` of `topic`.
-    ///
-    /// The key is the same in each delivery, after a redrive and after a restore. Two records have the same key only if
-    /// they are one item that was stored twice. All readers get the same key, so add the reader's name if several of
-    /// them call one service.
-    ///
-    /// # Errors
-    /// [`TopicError::NotFound`], [`TopicError::Unavailable`].
-    pub async fn idempotency_key(&self, topic: &str, partition: u32, record: &Record) -> Result<String, TopicError> {
-        let topic = self.entry(topic).await?;
-        Ok(ItemId::of(&topic, partition, record).to_string())
-    }
-
-    /// Returns whether ids may be written into records. Before cluster version 5 a core may ignore them, and would give
-    /// a record another key than its successor does.
-    ///
-    /// # Errors
-    /// [`TopicError::Unavailable`] if the cluster's version isn't known in time.
-    #[doc(hidden)]
-    pub async fn has_item_ids(&self) -> Result<bool, TopicError> {
-        let version = self.cluster_version(VERSION_TIMEOUT).await;
-        Ok(version.map_err(|reason| TopicError::Unavailable(reason.into()))? >= ClusterVersion::V5)
-    }
-}
-
 /// Returns the checksums of the key and of the value. Headers don't count, since dead letters and delays add some.
 fn content_checksums(record: &Record) -> [u8; 8] {
     let [key, value] = [&record.key, &record.value].map(|field| crc32c(field.as_deref().unwrap_or_default()));
@@ -153,7 +122,7 @@ mod tests {
 
     use super::*;
     use crate::Offset;
-    use crate::catalog::PartitionMeta;
+    use crate::catalog::{PartitionMeta, TopicEntry};
     use crate::settings::{SettingChanges, TopicConfig};
 
     fn topic(first_group: u64, config: TopicConfig) -> TopicEntry {
@@ -175,7 +144,7 @@ mod tests {
     /// Receivers store keys, and topics store the header.
     #[test]
     fn id_and_header_are_golden() {
-        let id = ItemId::of(&topic(40, TopicConfig::default()), 0, &tea_at(15));
+        let id = topic(40, TopicConfig::default()).item_id(0, &tea_at(15));
         assert_eq!(id.to_string(), "fbfd7086de1d9be098e33ccb557d5041");
 
         let mut record = tea_at(0);
@@ -188,7 +157,7 @@ mod tests {
         let first = topic(40, TopicConfig::default());
         let second = restored(&first, 5, 50);
         let third = restored(&second, 8, 60);
-        let id = |topic, offset| ItemId::of(topic, 0, &tea_at(offset));
+        let id = |topic: &TopicEntry, offset| topic.item_id(0, &tea_at(offset));
 
         assert_eq!([id(&second, 4), id(&third, 4)], [id(&first, 4); 2]);
         assert_eq!(id(&third, 7), id(&second, 7));
@@ -200,7 +169,7 @@ mod tests {
     fn ids_outlast_the_replacement_of_all_settings() {
         let before = restored(&topic(40, TopicConfig::default()), 5, 50);
         let config = SettingChanges::new().replace_all(TopicConfig::default()).apply(before.config.clone()).unwrap();
-        assert_eq!(ItemId::of(&topic(50, config), 0, &tea_at(4)), ItemId::of(&before, 0, &tea_at(4)));
+        assert_eq!(topic(50, config).item_id(0, &tea_at(4)), before.item_id(0, &tea_at(4)));
     }
 
     #[test]
@@ -211,7 +180,8 @@ mod tests {
         id.attach(&mut record);
 
         let repeated = Record { offset: Offset::ZERO, timestamp_ms: 2_000, ..record.clone() };
-        assert_eq!(ItemId::of(&topic(40, TopicConfig::default()), 0, &repeated), id);
+        assert_eq!(topic(40, TopicConfig::default()).item_id(0, &repeated), id);
+        assert_eq!(ItemId::carried_by(&record.clone().with_header(ORIGIN_TOPIC_HEADER, "orders")), None);
         assert_eq!(ItemId::carried_by(&record.clone().with_key("bob")), None);
         assert_eq!(ItemId::carried_by(&Record { value: Some("milk".into()), ..record }), None);
         assert_eq!(ItemId::carried_by(&tea_at(3).with_header(ITEM_HEADER, "7")), None);

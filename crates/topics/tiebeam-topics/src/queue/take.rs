@@ -23,7 +23,6 @@ use crate::Offset;
 use crate::catalog::TopicError;
 use crate::fetch::leader_request::{self, LeaderRequest, Leased, TakeAnswer, TakeRequest};
 use crate::fetch::record_cache::bytes_of;
-use crate::item::ItemId;
 use crate::partition::{Change, JOBS_MAX, Lease, QueueReply, Settlement, Taken};
 
 /// The size of records at which a take is complete. Further jobs stay in the queue.
@@ -276,7 +275,7 @@ impl Queue {
                     if deliveries == 1 && !source.has_letters() {
                         counters.latency.record(record.timestamp_ms, now_ms);
                     }
-                    let idempotency_key = ItemId::of(&topic, partition, &record).to_string();
+                    let idempotency_key = topic.item_id(partition, &record).to_string();
                     let lease = Duration::from_millis(lease_ms);
                     jobs.push(Job { record, partition, idempotency_key, deliveries, receipt, lease });
                 }
