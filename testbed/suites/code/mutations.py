@@ -42,6 +42,7 @@ MUTATIONS = [
     ("sleep-on-report", "a workflow falls asleep with a worker's report unread", "tiebeam-sim", "whole_nodes_keep_their_records_and_end_their_workflows"),
     ("ignore-epoch", "a recovered partition gives a producer's id out again", "tiebeam-sim", "chain_keeps_what_an_edge_publishes_after_a_recovery"),
     ("skip-silently", "retention overtakes a reader, and nobody is told", "tiebeam-sim", "chain_reports_the_items_that_are_deleted_unread"),
+    ("key-from-position", "a copied or restored record gets another idempotency key", "tiebeam-cli", "item_keeps_its_key_through_routes_a_task_and_a_restore"),
     ("forget-signals", "a retried workflow has lost its signals", "tiebeam-sim", "chain_keeps_the_signals_of_workflows_that_are_retried"),
     ("trust-own-disk", "a restored replica votes without asking its peers", "tiebeam-sim", "restored_snapshot_does_not_outvote_the_core_with_the_data"),
     ("found-despite-history", "empty cores found a cluster while an edge knows theirs", "tiebeam-sim", "cores_without_their_volumes_found_no_cluster_beside_a_running_edge"),

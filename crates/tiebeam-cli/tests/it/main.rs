@@ -33,6 +33,7 @@ mod flights;
 mod health;
 mod http;
 mod https;
+mod idempotency;
 mod identity;
 mod init;
 mod join;

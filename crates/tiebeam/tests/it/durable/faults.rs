@@ -89,6 +89,29 @@ async fn record_that_another_leader_has_published_is_not_published_again() {
     assert_eq!(values, ["1", "by the other leader", "3"]);
 }
 
+#[tokio::test]
+async fn call_that_runs_again_after_a_restore_publishes_the_same_item() {
+    // The second cluster stands for one whose backup lacks the calls.
+    let mut published = Vec::new();
+    for keys in [["a", "b"], ["a", "c"]] {
+        let cluster = DurableCluster::start(1, &[Account::APP]).await;
+        let topics = cluster.handle().topics();
+        topics.create("payments", 1).await.unwrap();
+        let ada = cluster.of::<Account>().get("ada");
+        ada.credit(9).await.unwrap();
+        for key in keys {
+            ada.pay("bob", 1).idempotency_key(key).await.unwrap();
+        }
+
+        cluster.until_idle().await;
+        for record in cluster.records("payments").await {
+            published.push(topics.idempotency_key("payments", 0, &record).await.unwrap());
+        }
+    }
+    let [a, b, a_again, c] = &published[..] else { panic!("{published:?}") };
+    assert!(a == a_again && a != b && a != c && b != c, "{published:?}");
+}
+
 #[test]
 fn example_of_a_cart_is_short_and_survives_sigkill() {
     assert!(include_str!("../../../examples/durable_cart.rs").lines().count() <= 40);
