@@ -74,6 +74,7 @@ fn each_field_has_a_setting_that_reads_back() {
         compaction_lag_max: Some(ms(5)),
         dirty_ratio_min: 0.25,
         restore: None,
+        lineage: crate::item::Lineage::default(),
     };
     assert_eq!(config.settings(), expected);
     values.iter().for_each(|(name, value)| assert_eq!(config.get(name), Some(*value)));
