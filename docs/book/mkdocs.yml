@@ -173,3 +173,4 @@ nav:
           - adr/0053-cores-relay-around-broken-links.md
           - adr/0054-hosts-sign-for-their-programs.md
           - adr/0055-tunnels-share-one-lane.md
+          - adr/0056-items-keep-their-identity.md

@@ -10,7 +10,8 @@
 //! # Contract
 //!
 //! - Each selected record reaches the target at least once, or becomes a dead letter. All attempts carry the same
-//!   idempotency key. A workflow takes it as its id, and so starts once.
+//!   idempotency key, and so do all copies of one [item](tiebeam_topics::item). A workflow takes it as its id unless
+//!   the route computes another one, and so starts once.
 //! - Order, retries, the circuit breaker and dead letters are those of [consumer groups](tiebeam_topics::group).
 //! - A route misses no record that is published after it was applied. A changed route keeps its offsets.
 //! - A change is confirmed only when no core runs a former version, so that none handles a later record.

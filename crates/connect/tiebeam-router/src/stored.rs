@@ -110,6 +110,14 @@ mod tests {
     }
 
     #[test]
+    fn workflow_id_matches_golden_bytes() {
+        let golden = r#"{"name":"a","from":{"topic":"b"},"to":{"workflow":"c"},"workflow_id":"id","start":"end","paused":false,"concurrency":1,"retries":[],"timeout":"30s"}"#;
+        let spec: RouteSpec = serde_json::from_str(golden).unwrap();
+        assert_eq!(spec.workflow_id.as_deref(), Some("id"));
+        assert_eq!(serde_json::to_string(&spec).unwrap(), golden);
+    }
+
+    #[test]
     fn kinds_decide_which_topics_of_events_are_read() {
         let topics = |kinds: &[&str]| {
             let from = RouteSource::Events(kinds.iter().map(ToString::to_string).collect());
