@@ -46,11 +46,11 @@ pub mod operations {
         ListMetrics, ListPipelines, ListProblems, ListServices, ListSettingVersions, ListSupervised, ListTasks,
         ListTopicGroups, ListTopics, ListWorkflowWaits, ListWorkflows, PrepareFiles, PublishDelayedRecords,
         PublishRecords, PutKey, QueryMetric, ReadRecords, Rebalance, RecoverCluster, RedriveGroup, RegisterInstance,
-        RemoveDefinition, RemoveNode, RemoveSchema, RemoveSetting, RenewInstance, RenewLease, ResetGroup,
-        ResolveWorkflow, RestoreBackup, RetryWorkflow, RevokeLease, RollBackDeployment, RollBackSetting,
-        RunTransaction, ScaleDeployment, SetAlertRule, SetSchema, SetSetting, SetTopicReplicas, SignalWorkflow,
-        StartChaos, StartWorkflow, StepDown, StopChaos, StoreFilesPart, StoreModule, TraceActor, UpdateTopic,
-        UploadView, VerifyBackup, WatchKeys,
+        RemoveDefinition, RemoveNode, RemoveSchema, RemoveSetting, RenewInstance, RenewLease, ReplaceDeadLetters,
+        ReplaceWorkflow, ResetGroup, ResolveWorkflow, RestoreBackup, RetryWorkflow, RevokeLease, RollBackDeployment,
+        RollBackSetting, RunTransaction, ScaleDeployment, SetAlertRule, SetSchema, SetSetting, SetTopicReplicas,
+        SignalWorkflow, StartChaos, StartWorkflow, StepDown, StopChaos, StoreFilesPart, StoreModule, TraceActor,
+        UpdateTopic, UploadView, VerifyBackup, WatchKeys,
     };
     #[doc(inline)]
     pub use tiebeam_admin_client::api::operations::{

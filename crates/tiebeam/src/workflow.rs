@@ -52,8 +52,9 @@ pub use tiebeam_node::workflow::typed::{ResultError, StartTarget, WorkflowHandle
 pub use tiebeam_node::workflow::{
     Attributes, BulkAction, BulkOutcome, Counts, Definition, DefinitionProblem, DefinitionSummary, DeployError,
     Deployed, DryRun, DryRunError, Failure, ForkError, Found, HistoryEntry, HistoryError, InstanceDetails,
-    InstanceFilter, InstanceView, NewInstance, OperateError, Refusal, Search, StartDeployedError, StartError, Started,
-    Status, TakenTask, TaskOutcome, TaskReport, UnreadSignal, Workflows, WorkflowsError,
+    InstanceFilter, InstanceView, NewInstance, OperateError, Refusal, Replaced, Replacement, ReplacementKeys, Search,
+    StartDeployedError, StartError, Started, Status, TakenTask, TaskOutcome, TaskReport, UnreadSignal, Workflows,
+    WorkflowsError,
 };
 
 pub use crate::error::workflow::Error;

@@ -39,6 +39,8 @@ MUTATIONS = [
     ("lose-monitor", "an actor's end isn't reported to those who monitor it", "tiebeam-actor", "several_monitors_of_a_pair_fire_each_once"),
     ("start-twice", "a workflow is started again under the same id", "tiebeam-workflow", "outcome_is_exact_although_leaders_die"),
     ("drop-open-proposal", "one of several entries of workflows in flight is dropped", "tiebeam-workflow", "each_of_several_entries_in_flight_is_stored_once"),
+    ("leave-children-cancelled", "a retried parent doesn't revive the children that it had cancelled", "tiebeam-workflow", "retry_revives_all_descendants_that_the_parent_has_cancelled"),
+    ("keep-tasks-taken", "a restored workflow waits for a worker of the old cluster", "tiebeam-workflow", "restore_offers_the_tasks_again_that_workers_and_services_held"),
     ("sleep-on-report", "a workflow falls asleep with a worker's report unread", "tiebeam-sim", "whole_nodes_keep_their_records_and_end_their_workflows"),
     ("ignore-epoch", "a recovered partition gives a producer's id out again", "tiebeam-sim", "chain_keeps_what_an_edge_publishes_after_a_recovery"),
     ("skip-silently", "retention overtakes a reader, and nobody is told", "tiebeam-sim", "chain_reports_the_items_that_are_deleted_unread"),

@@ -255,6 +255,7 @@ fn acls_limit_a_user_to_topics_and_definitions() {
         ("PUT /api/workflows/more?code=payroll", "{}", false),
         ("PUT /api/workflows/theirs?definition=ada-wait", "{}", false),
         ("POST /api/workflows/mine/fork?to=theirs", "", false),
+        ("POST /api/workflows/mine/replace?to=theirs", "", false),
         ("GET /api/workflows/mine", "", true),
         ("GET /api/workflows/theirs", "", false),
         ("GET /api/workflows/missing", "", false),

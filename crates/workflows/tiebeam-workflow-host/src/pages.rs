@@ -34,6 +34,7 @@ const NOTICES: &[(&str, &str)] = &[
     ("resolved", "The workflow is marked as resolved."),
     ("resolved-all", "The selected workflows are marked as resolved."),
     ("retried", "The workflow has resumed."),
+    ("replaced-all", "The selected workflows were replaced."),
     ("retried-all", "The selected workflows have resumed."),
     ("view-deleted", "The view was deleted."),
     ("view-saved", "The view was saved for everybody."),

@@ -1,10 +1,16 @@
 //! Workflows that other workflows start.
+//!
+//! The parent answers for its children. A child's failure becomes the parent's, so the child is no dead letter. A parent
+//! that tries again continues the children that didn't complete, and a replacement replaces them.
 
 use std::time::Duration;
 
 use bytes::Bytes;
 
-use crate::client::{OperateError, StartDeployedError, StartError, Started, Workflows, WorkflowsError};
+use crate::client::replace::{Successor, successor_id};
+use crate::client::{
+    ForkError, OperateError, ReplacementKeys, StartDeployedError, StartError, Started, Workflows, WorkflowsError,
+};
 use crate::command::Refusal;
 use crate::failure::Failure;
 use crate::published::Selection;
@@ -16,6 +22,9 @@ pub(crate) const WAIT_TIMEOUT: Duration = Duration::from_secs(60 * 60);
 
 /// The pause after a partition didn't answer, and before the status of a stuck child is read again.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
+
+/// How long a parent waits for the end of a child that it has cancelled, to resolve it if it fails instead.
+const CANCEL_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A workflow that another workflow starts.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -30,6 +39,16 @@ pub struct ChildWorkflow {
 enum Origin {
     Code,
     Deployed { version: Option<u32> },
+}
+
+/// The instance that needs a child.
+pub(crate) struct Parent<'a> {
+    pub(crate) workflows: &'a Workflows,
+    pub(crate) id: &'a str,
+    /// The recorded start of the child is not before this time.
+    pub(crate) earliest_ms: i64,
+    /// When the parent last decided to try the step.
+    pub(crate) attempt_ms: i64,
 }
 
 impl ChildWorkflow {
@@ -56,9 +75,35 @@ impl ChildWorkflow {
         &self.input
     }
 
+    /// Starts the child as `id` unless it exists, and returns the instance to wait for.
+    ///
+    /// `earlier` is a child that has begun the same work. If it completes, it is that instance. Otherwise the new child
+    /// replaces it.
+    pub(crate) async fn start(
+        &self,
+        parent: &Parent<'_>,
+        id: &str,
+        earlier: Option<&str>,
+    ) -> Result<(String, Started), ChildError> {
+        let workflows = parent.workflows;
+        if let Some(earlier) = earlier
+            && details(workflows, id).await.is_none()
+            && let Some(earlier) = wait_until_stopped(workflows, &newest(workflows, earlier).await).await
+        {
+            if earlier.view.status == Status::Completed {
+                tracing::debug!(child = earlier.view.id, parent = parent.id, "earlier child has completed the work");
+                return Ok((earlier.view.id, Started::Before(Status::Completed)));
+            }
+            let started = self.replace(parent, &earlier, id).await;
+            return Ok((id.to_owned(), started.map_err(|error| ChildError::Refused(error.to_string()))?));
+        }
+
+        Ok((id.to_owned(), self.start_anew(workflows, id, parent.earliest_ms).await?))
+    }
+
     /// Starts the child as `id` unless it exists, and repeats that until the outcome is known. Its recorded start is
     /// not before `earliest_ms`.
-    pub(crate) async fn start(&self, workflows: &Workflows, id: &str, earliest_ms: i64) -> Result<Started, ChildError> {
+    async fn start_anew(&self, workflows: &Workflows, id: &str, earliest_ms: i64) -> Result<Started, ChildError> {
         loop {
             let reason: String = match self.origin {
                 Origin::Code => match self.start_code(workflows, id, earliest_ms).await {
@@ -95,6 +140,98 @@ impl ChildWorkflow {
         let new = crate::NewInstance { id: id.to_owned(), definition: self.name.clone(), input: self.input.clone() };
         workflows.start_not_before(vec![new], earliest_ms).await.pop().expect("one result for each")
     }
+
+    /// Starts the child as `id` in place of `old`, with the keys of `old` if they can be had.
+    async fn replace(&self, parent: &Parent<'_>, old: &InstanceDetails, id: &str) -> Result<Started, OperateError> {
+        let version = match self.origin {
+            Origin::Deployed { version } => version,
+            Origin::Code => None,
+        };
+        let start = |keys| {
+            let selection = Selection { version, attributes: self.attributes.clone() };
+            let input = self.input.clone();
+            let successor = Successor { id: id.to_owned(), input, keys, selection, earliest_ms: parent.earliest_ms };
+            parent.workflows.start_successor(old, successor)
+        };
+
+        let replaced = match until_decided(id, || start(ReplacementKeys::Inherited)).await {
+            Err(OperateError::NotReplaced { reason, .. }) if matches!(*reason, ForkError::KeysUnknown(_)) => {
+                tracing::warn!(child = old.view.id, %reason, "child starts anew with new idempotency keys");
+                until_decided(id, || start(ReplacementKeys::New)).await
+            }
+            replaced => replaced,
+        };
+        Ok(replaced?.started)
+    }
+
+    /// Waits until the child `id` has ended. `started` is the result of its start. Returns `None` if it was removed.
+    ///
+    /// A child is continued if it had ended without success when its parent decided to try the step again, or if the
+    /// parent has cancelled it. A later failure is the outcome, which an earlier run of the parent may have missed. A
+    /// stuck child hasn't ended: an operator has to retry or resolve it.
+    pub(crate) async fn wait_for_end(
+        &self,
+        parent: &Parent<'_>,
+        id: &str,
+        started: Started,
+    ) -> Option<InstanceDetails> {
+        let workflows = parent.workflows;
+        let mut id = id.to_owned();
+        let mut may_predate_attempt = matches!(started, Started::Before(_));
+        loop {
+            let child = wait_until_stopped(workflows, &id).await?;
+            match child.view.status {
+                Status::Completed => return Some(child),
+                Status::Stuck => {
+                    tiebeam_world::sleep(RETRY_DELAY).await;
+                    continue;
+                }
+                _ => {}
+            }
+
+            if let Some(replacement) = until_answered(&id, || workflows.replacement_of(&id)).await {
+                id = replacement;
+                continue;
+            }
+
+            // The request to cancel may arrive after the parent was retried.
+            let was_abandoned = child.view.was_cancelled() && child.view.error.ends_with(&cancel_reason(parent.id));
+            let predates_attempt = may_predate_attempt && child.finished_ms <= parent.attempt_ms;
+            may_predate_attempt = false;
+            if !(was_abandoned || predates_attempt) || !self.revive(parent, &child).await {
+                resolve_failure(workflows, &child, parent.id).await;
+                return Some(child);
+            }
+        }
+    }
+
+    /// Continues the work of a child that has ended without success. Returns false if that is impossible.
+    async fn revive(&self, parent: &Parent<'_>, child: &InstanceDetails) -> bool {
+        let workflows = parent.workflows;
+        let id = &child.view.id;
+        let revived = match child.view.status {
+            Status::Cancelled if tiebeam_world::mutation("leave-children-cancelled") => return false,
+            Status::Cancelled => until_decided(id, || workflows.revive(child)).await,
+            // Its effects were undone, so the work begins again.
+            Status::Compensated if until_answered(id, || workflows.has_version_5(id)).await => {
+                self.replace(parent, child, &successor_id(id)).await.map(drop)
+            }
+            _ => until_decided(id, || workflows.retry(id)).await,
+        };
+
+        match revived {
+            // An operator or an earlier proposal may have been faster.
+            Err(OperateError::Status { status, .. }) if status != child.view.status => true,
+            Err(error) => {
+                tracing::debug!(child = id, parent = parent.id, %error, "child can't be revived");
+                false
+            }
+            Ok(()) => {
+                tracing::debug!(child = id, parent = parent.id, status = child.view.status.as_str(), "child revived");
+                true
+            }
+        }
+    }
 }
 
 /// Why a child can't be started.
@@ -128,34 +265,77 @@ async fn until_answered<T, F: Future<Output = Result<T, WorkflowsError>>>(id: &s
     }
 }
 
-/// Waits until a child has ended. `started` is the result of its start. Returns `None` if the child was removed.
-///
-/// A child that had failed by `attempt_ms`, when its parent decided to try the step again, is retried. A later failure
-/// is the outcome that an earlier run of the parent has missed. A stuck child hasn't ended: an operator has to retry or
-/// resolve it.
-pub(crate) async fn wait_for_end(
-    workflows: &Workflows,
+/// Repeats an operation on a child until it has succeeded or is refused for good.
+async fn until_decided<T, F: Future<Output = Result<T, OperateError>>>(
     id: &str,
-    started: Started,
-    attempt_ms: i64,
-) -> Option<InstanceDetails> {
-    let is_retried =
-        started == Started::Before(Status::Failed) && details(workflows, id).await?.finished_ms <= attempt_ms;
-    while is_retried && let Err(OperateError::Workflows(error)) = workflows.retry(id).await {
-        tracing::debug!(child = id, %error, "retry of a child has no outcome, trying again");
+    operate: impl Fn() -> F,
+) -> Result<T, OperateError> {
+    loop {
+        match operate().await {
+            Err(error) if error.is_retryable() || matches!(error, OperateError::Workflows(_)) => {
+                tracing::debug!(child = id, %error, "operation on a child has no outcome, trying again");
+            }
+            decided => return decided,
+        }
         tiebeam_world::sleep(RETRY_DELAY).await;
     }
+}
 
+/// Returns the last instance in the line of replacements that begins with `id`.
+async fn newest(workflows: &Workflows, id: &str) -> String {
+    let mut id = id.to_owned();
+    while let Some(replacement) = until_answered(&id, || workflows.replacement_of(&id)).await {
+        id = replacement;
+    }
+    id
+}
+
+/// Waits until a child has ended or is stuck. Returns `None` if it was removed.
+async fn wait_until_stopped(workflows: &Workflows, id: &str) -> Option<InstanceDetails> {
     loop {
-        match workflows.wait(id, WAIT_TIMEOUT).await {
-            Ok(Some(child)) if child.view.status.is_finished() => return Some(child),
-            Ok(Some(child)) if child.view.status != Status::Stuck => {}
-            Ok(None) => return None,
-            Ok(Some(_)) => tiebeam_world::sleep(RETRY_DELAY).await,
-            Err(error) => {
-                tracing::debug!(child = id, %error, "status of a child can't be read, trying again");
-                tiebeam_world::sleep(RETRY_DELAY).await;
-            }
+        let mut child = until_answered(id, || workflows.wait(id, WAIT_TIMEOUT)).await?;
+        if child.view.status != Status::Completed {
+            // A replica that lags behind may have answered with the end from before a revival.
+            child = details(workflows, id).await?;
         }
+        if child.view.status.is_finished() || child.view.status == Status::Stuck {
+            return Some(child);
+        }
+    }
+}
+
+/// Cancels the child `id`, which the instance `parent` no longer needs.
+pub(crate) async fn abandon(workflows: Workflows, id: String, parent: String) {
+    let reason = cancel_reason(&parent);
+    let mut id = id;
+    let mut cancelled = workflows.cancel(&id, &reason).await;
+    if matches!(cancelled, Err(OperateError::Status { .. })) {
+        id = newest(&workflows, &id).await;
+        cancelled = workflows.cancel(&id, &reason).await;
+    }
+    if let Err(error) = cancelled {
+        tracing::debug!(child = id, %error, "child not cancelled");
+    }
+
+    // It may fail before it reads the request.
+    if let Ok(Some(child)) = workflows.wait(&id, CANCEL_TIMEOUT).await {
+        resolve_failure(&workflows, &child, &parent).await;
+    }
+}
+
+fn cancel_reason(parent: &str) -> String {
+    format!("workflow {parent} doesn't wait for it any more")
+}
+
+/// Takes a child off the dead letters if it has failed. If the failure matters, the parent becomes one.
+async fn resolve_failure(workflows: &Workflows, child: &InstanceDetails, parent: &str) {
+    if child.view.status != Status::Failed || child.resolution.is_some() {
+        return;
+    }
+
+    let id = &child.view.id;
+    let note = format!("left to its parent {parent}");
+    if let Err(error) = until_decided(id, || workflows.resolve(id, &note)).await {
+        tracing::debug!(child = id, %error, "failed child not resolved");
     }
 }

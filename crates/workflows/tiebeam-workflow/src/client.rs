@@ -13,6 +13,7 @@ mod inspect;
 mod offered_code;
 mod operate;
 mod partial;
+pub(crate) mod replace;
 mod search;
 mod signal_with_start;
 mod signals;
@@ -39,6 +40,7 @@ pub use self::bulk::{BulkAction, BulkOutcome};
 pub use self::deploy::{DeployError, Deployed, StartDeployedError};
 pub use self::fork::ForkError;
 pub use self::operate::OperateError;
+pub use self::replace::{Replaced, Replacement, ReplacementKeys};
 pub use self::signal_with_start::{StartSignal, WorkflowKind};
 pub use self::tasks::{ClaimedTask, TakenTask};
 pub use self::transfer::{PartitionExport, PartitionRestore, TransferError};
@@ -420,6 +422,11 @@ impl Workflows {
     /// Returns whether the cluster has version 3. `partition` is for the error.
     async fn is_upgraded(&self, partition: u32) -> Result<bool, WorkflowsError> {
         Ok(self.cluster_version(partition).await? >= ClusterVersion::V3)
+    }
+
+    /// Returns whether the cluster has version 5. The partition of instance `id` is for the error.
+    pub(crate) async fn has_version_5(&self, id: &str) -> Result<bool, WorkflowsError> {
+        Ok(self.cluster_version(partition_of(id)).await? >= ClusterVersion::V5)
     }
 
     /// Returns the version of the cluster. `partition` is for the error.

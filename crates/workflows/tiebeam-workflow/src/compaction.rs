@@ -48,7 +48,8 @@ impl Compaction {
     }
 }
 
-fn split(name: &str, bytes: &[u8]) -> Vec<Event> {
+/// Returns the events that carry `bytes`, as results of steps called `name`.
+pub(crate) fn split(name: &str, bytes: &[u8]) -> Vec<Event> {
     let parts = bytes.chunks(STEP_BYTES_MAX);
     let event = |(occurrence, part): (u32, &[u8])| Event::StepCompleted {
         step: StepId { name: name.to_owned(), occurrence },

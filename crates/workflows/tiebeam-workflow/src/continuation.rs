@@ -30,3 +30,16 @@ pub(crate) fn run_begun_by(event: &Event) -> Option<(u32, &Bytes)> {
         _ => None,
     }
 }
+
+/// Returns the number of the run whose journal begins with `first`.
+pub(crate) fn run_number(first: Option<&Event>) -> u32 {
+    first.and_then(run_begun_by).map_or(FIRST_RUN, |(number, _)| number)
+}
+
+/// Returns the idempotency key of a step in a run of instance `id`.
+pub(crate) fn step_key(id: &str, run_number: u32, step: &StepId) -> String {
+    match run_number {
+        FIRST_RUN => format!("{id}/{}/{}", step.name, step.occurrence),
+        number => format!("{id}/{}/{number}.{}", step.name, step.occurrence),
+    }
+}

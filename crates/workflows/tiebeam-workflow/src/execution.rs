@@ -3,6 +3,7 @@
 //! The engine uses this to continue an execution, and readers to get its history.
 
 mod checkpoint;
+mod predecessors;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,6 +23,7 @@ use tiebeam_wire::checksum::crc32c;
 
 pub(crate) use self::checkpoint::CheckpointError;
 use self::checkpoint::Uncompacted;
+use self::predecessors::Predecessors;
 use crate::compaction::{self, CHECKPOINT};
 use crate::compensation::{Action, Request};
 use crate::event::{Event, StepId};
@@ -79,6 +81,7 @@ pub(crate) struct ExecutionState {
     /// The activity to which each task was offered, and the worker that took it. A binding can pass any task to an
     /// activity, so the resource doesn't tell.
     offers: BTreeMap<u64, (String, Option<String>)>,
+    predecessors: Predecessors,
     /// Only an engine adds to this.
     pub(crate) uncompacted: Uncompacted,
 }
@@ -194,6 +197,7 @@ impl ExecutionState {
             events_max: EVENTS_MAX,
             parts: Vec::new(),
             offers: BTreeMap::new(),
+            predecessors: Predecessors::default(),
             uncompacted: Uncompacted::default(),
         })
     }
@@ -304,8 +308,8 @@ impl ExecutionState {
             Event::TaskDropped { task } => return Ok(self.release_task(TaskId(*task))),
             Event::Retried { .. } => return Ok(self.retry(at_ms, had_failed)),
             _ if let Some(request) = Request::from_event(event) => return Ok(self.obey(at_ms, request.action)),
-            // Except for a checkpoint, these events only record what the engine did.
-            _ => return self.read_checkpoint(event).map(|()| None),
+            // Except for an inheritance and a checkpoint, these events only record what the engine did.
+            _ => return self.read_inheritance(event).and_then(|()| self.read_checkpoint(event)).map(|()| None),
         };
 
         let execution =
@@ -359,6 +363,7 @@ impl ExecutionState {
         }
         let mut execution = self.execution.take()?;
         if execution.redrive(at_ms) {
+            self.predecessors.note_redrive();
             self.outcome = None;
             self.cancelled = None;
             self.last_ms = self.last_ms.max(at_ms);
@@ -408,6 +413,7 @@ impl ExecutionState {
     /// Takes the interpreter back from `work`, which is done and collected.
     pub(crate) fn finish(&mut self, work: Work) {
         self.execution = Some(work.execution);
+        self.find_predecessors();
     }
 
     /// Postpones the deadlines of tasks by the time that has passed since the last event that counts. Otherwise a task

@@ -29,12 +29,14 @@ mod definition;
 mod deprecated;
 mod dispatcher;
 mod dry_run;
+mod earlier_work;
 mod engine;
 mod event;
 mod execution;
 mod failure;
 mod failure_notice;
 mod history;
+mod inheritance;
 pub mod limits;
 mod log_client;
 mod operation;
@@ -68,8 +70,8 @@ pub use child::ChildWorkflow;
 #[doc(hidden)]
 pub use client::awaited::Awaited;
 pub use client::{
-    BulkAction, BulkOutcome, DeployError, Deployed, ForkError, NewInstance, OperateError, StartDeployedError,
-    StartError, Started, TakenTask, Workflows, WorkflowsError, partition_of,
+    BulkAction, BulkOutcome, DeployError, Deployed, ForkError, NewInstance, OperateError, Replaced, Replacement,
+    ReplacementKeys, StartDeployedError, StartError, Started, TakenTask, Workflows, WorkflowsError, partition_of,
 };
 #[doc(hidden)]
 pub use client::{ClaimedTask, StartSignal, WorkflowKind};

@@ -1,4 +1,4 @@
-//! The commands of cluster versions 3 and 4. The first one in a partition's log moves its instances to the state store.
+//! The commands of cluster versions 3 to 5. The first one in a partition's log moves its instances to the state store.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -61,6 +61,17 @@ pub(crate) enum Operation {
     SignalWithStart(Box<SignalWithStart>),
     /// Replaces the journal of a definition by a checkpoint. The reply has its new length.
     Compact(Compaction),
+    /// As [`Command::Retry`], but also undoes a failure of a step that other events have followed.
+    Retry {
+        id: String,
+        at_ms: i64,
+    },
+    /// Undoes the cancellation of an instance, unless its journal no longer has `position` events.
+    Revive {
+        id: String,
+        position: u32,
+        at_ms: i64,
+    },
 }
 
 /// The order of the fields is part of the format.
@@ -125,7 +136,12 @@ impl Operation {
                 | Self::AppendToRun { .. }
                 | Self::SignalWithStart(_)
                 | Self::Compact(_)
-        )
+        ) || self.needs_version_5()
+    }
+
+    /// Returns whether the replicas of cluster version 4 don't know the operation.
+    pub(crate) const fn needs_version_5(&self) -> bool {
+        matches!(self, Self::Retry { .. } | Self::Revive { .. })
     }
 
     /// Returns the id of the instance that this starts, if it starts one.
@@ -138,6 +154,8 @@ impl Operation {
             | Self::Compact(_)
             | Self::AppendToRun { .. }
             | Self::Redrive { .. }
+            | Self::Retry { .. }
+            | Self::Revive { .. }
             | Self::Signal(_)
             | Self::OfferSignals { .. }
             | Self::ForgetFailures { .. } => None,
@@ -163,7 +181,7 @@ impl Operation {
                 id.len() + name.len() + payload.len() + key.as_ref().map_or(0, String::len)
             }
             Self::Compact(compaction) => compaction.history.len() + compaction.checkpoint.len(),
-            Self::OfferSignals { id } => id.len(),
+            Self::OfferSignals { id } | Self::Retry { id, .. } | Self::Revive { id, .. } => id.len(),
             Self::ForgetFailures { before } => size_of_val(before),
             Self::AppendToRun { append, .. } => {
                 append.id.len() + append.events.iter().map(Event::approximate_bytes).sum::<usize>()

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use tiebeam_states::definition::{Location, Map, Reader, Resource, State, StateKind, StateMachine, Template, Writer};
+use tiebeam_states::execution::TaskRequest;
 use tiebeam_states::value::Value;
 
 use crate::limits::{ACTIVITY_NAME_BYTES_MAX, NAME_BYTES_MAX};
@@ -30,6 +31,21 @@ const PATTERNS: [&str; 3] = [".sync", ".sync:2", ".waitForTaskToken"];
 /// The prefix of the Amazon resource names of executions, state machines and activities. Region and account are fixed,
 /// because Tiebeam has neither.
 pub const AWS_ARN_PREFIX: &str = "arn:aws:states:local:000000000000:";
+
+/// Returns the state machine that a task starts, with its version or alias if the task names one.
+pub(crate) fn child_machine(request: &TaskRequest) -> Option<(&str, Option<&str>)> {
+    request.resource.name().strip_prefix(START_EXECUTION_PREFIX)?;
+    let machine = request.input.get("StateMachineArn")?.as_str()?;
+    let machine = machine.split_once(":stateMachine:").map_or(machine, |(_, machine)| machine);
+    Some(machine.split_once(':').map_or((machine, None), |(machine, qualifier)| (machine, Some(qualifier))))
+}
+
+/// Returns the id of the child that the attempt with `token` starts. It is the same on every node.
+pub(crate) fn child_id(request: &TaskRequest, token: &str) -> Option<String> {
+    let (machine, _) = child_machine(request)?;
+    let name = request.input.get("Name").and_then(Value::as_str).or_else(|| token.rsplit('/').next())?;
+    Some(format!("{machine}:{name}"))
+}
 
 /// Does the work of tasks. A node has one ([`Registry::set_task_runner`](crate::Registry::set_task_runner)).
 ///

@@ -149,6 +149,25 @@ crate::operations! {
         }
     }
 
+    /// Replaces a page of the stuck and failed instances that aren't resolved. Each new id is the old one with `-r2`.
+    ReplaceDeadLetters: POST "/api/dead-letters/replace" -> Json<BulkView> {
+        role: Operator,
+        optional {
+            /// Gives the new instances new idempotency keys, so that all effects happen again.
+            new_keys: bool,
+            /// Only instances of this definition.
+            definition: String,
+            /// Only instances with this status.
+            status: String,
+            /// When the last instance of the page before was started, in milliseconds since 1970.
+            before_ms: i64,
+            /// The id of that instance.
+            before: String,
+            /// The largest number of instances.
+            limit: u32,
+        }
+    }
+
     /// Returns an instance.
     GetWorkflow: GET "/api/workflows/{id}" -> Json<WorkflowView> {
         role: Viewer,
@@ -269,6 +288,27 @@ crate::operations! {
             error: String,
             /// The cause of that error.
             cause: String,
+        }
+    }
+
+    /// Starts the newest definition in place of a stuck, failed or cancelled instance, and resolves that one.
+    ///
+    /// Tasks that the old instance has begun keep their idempotency keys. A repeated request changes nothing.
+    ReplaceWorkflow: POST "/api/workflows/{id}/replace" -> Json<StartedView> {
+        role: Operator,
+        path {
+            /// The id of the old instance.
+            id: String,
+        }
+        optional {
+            /// The id of the new instance. Default: the old one with `-r2`, then `-r3` and so on.
+            to: String,
+            /// Gives the new instance new idempotency keys, so that all effects happen again.
+            new_keys: bool,
+        }
+        body {
+            /// Another input. If it is empty, the input stays.
+            input: Bytes as Binary,
         }
     }
 

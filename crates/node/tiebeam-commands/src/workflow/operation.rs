@@ -6,8 +6,7 @@ use anyhow::{Context as _, Result, ensure};
 use clap::{Args, Subcommand};
 use tiebeam_api::InputAndPayload;
 use tiebeam_api::operations::{
-    ForkWorkflow, GetWorkflow, GetWorkflowAnswer, ListDeadLetters, ListWorkflowSignals, ResolveWorkflow,
-    SignalWithStartWorkflow, SignalWorkflow,
+    ForkWorkflow, GetWorkflowAnswer, ListDeadLetters, ListWorkflowSignals, SignalWithStartWorkflow, SignalWorkflow,
 };
 
 use super::instance::{print_list, show, show_started};
@@ -51,16 +50,22 @@ pub(super) enum DeadLetterCommand {
         #[command(flatten)]
         selection: Selection,
     },
-    /// Start a new instance with another input, and mark the old one as resolved. The new instance needs an unused id,
-    /// and gets the attribute tiebeam.new-input-for=ID.
-    #[command(after_help = "Example: tiebeam dead-letter replace order-17 order-17b --input '{\"seats\": 1}'")]
+    /// Start the newest version of the definition in place of one or many instances, and mark those as resolved. Tasks
+    /// that an old instance has begun keep their idempotency keys. A new instance gets the attribute
+    /// tiebeam.new-input-for=ID.
+    #[command(after_help = "Example: tiebeam dead-letter replace --definition order\n         \
+                      tiebeam dead-letter replace order-17 order-17b --input '{\"seats\": 1}'")]
     Replace {
-        id: String,
-        /// The id of the new instance.
-        new_id: String,
-        /// Input of the new instance: JSON, or @FILE for a file with it, or @- for standard input.
+        #[command(flatten)]
+        selection: Selection,
+        /// The id of the new instance. Default: the old one with -r2, then -r3 and so on.
+        new_id: Option<String>,
+        /// Another input for the new instance: JSON, or @FILE for a file with it, or @- for standard input.
+        #[arg(long, conflicts_with_all = ["all", "definition", "status"])]
+        input: Option<String>,
+        /// Give all tasks new idempotency keys, so that their effects happen again.
         #[arg(long)]
-        input: String,
+        new_keys: bool,
     },
     /// Mark one or many instances as resolved. A stuck instance ends without compensations.
     #[command(after_help = "Example: tiebeam dead-letter resolve order-17 --note 'refunded by hand'")]
@@ -103,27 +108,13 @@ pub(super) fn dead_letter(node: &Node, output: Output, command: DeadLetterComman
         }
         DeadLetterCommand::Show { id } => show(node, output, &id),
         DeadLetterCommand::Retry { selection } => selection.act(node, output, &Action::Retry),
-        DeadLetterCommand::Replace { id, new_id, input } => replace(node, output, &id, &new_id, &input),
+        DeadLetterCommand::Replace { selection, new_id, input, new_keys } => {
+            let input = input.as_deref().map(workflow_input).transpose()?;
+            ensure!(input.as_deref() != Some(""), "--input is empty, expected JSON; hint: write {{}} for no data");
+            selection.act(node, output, &Action::Replace { new_id, input, new_keys })
+        }
         DeadLetterCommand::Resolve { selection, note } => selection.act(node, output, &Action::Resolve { note }),
     }
-}
-
-/// Starts `new_id` and resolves `id`. If `new_id` exists, the same command must have started it.
-fn replace(node: &Node, output: Output, id: &str, new_id: &str, input: &str) -> Result<()> {
-    let input = workflow_input(input)?;
-    ensure!(!input.is_empty(), "--input is empty, expected JSON; hint: write {{}} for no data");
-    let started = node.send(ForkWorkflow::new(id, new_id, input.clone()).event(1_u64))?;
-    if !started.is_new {
-        let existing = node.send(GetWorkflow::new(new_id))?;
-        let is_replacement = existing.attributes.get("tiebeam.new-input-for").is_some_and(|first| first == id);
-        ensure!(
-            is_replacement && existing.input.trim() == input.trim(),
-            "workflow {new_id:?} exists already, so nothing was started or resolved; hint: choose an unused id or, if \
-             that workflow does replace {id:?}, run tiebeam dead-letter resolve"
-        );
-    }
-    show_started(output, started)?;
-    node.send(ResolveWorkflow::new(id).note(format!("started anew as {new_id} with another input")))
 }
 
 pub(super) fn fork(node: &Node, output: Output, id: &str, new_id: &str, event: u64, input: Option<&str>) -> Result<()> {

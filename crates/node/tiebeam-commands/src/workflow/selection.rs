@@ -5,11 +5,12 @@ use std::io::Write as _;
 use anyhow::{Result, bail};
 use clap::Args;
 use tiebeam_api::operations::{
-    CancelWorkflow, ChangeDeadLetters, ChangeWorkflows, ListDeadLetters, ListWorkflows, ResolveWorkflow, RetryWorkflow,
+    CancelWorkflow, ChangeDeadLetters, ChangeWorkflows, ListDeadLetters, ListWorkflows, ReplaceDeadLetters,
+    ReplaceWorkflow, ResolveWorkflow, RetryWorkflow,
 };
 use tiebeam_api::{BulkAction, BulkView, PlaceView, WorkflowView};
 
-use super::instance::print_instances;
+use super::instance::{print_instances, show_started};
 use crate::http::Node;
 use crate::output::Output;
 
@@ -40,6 +41,7 @@ pub(super) struct Selection {
 pub(super) enum Action {
     Cancel { reason: String },
     Retry,
+    Replace { new_id: Option<String>, input: Option<String>, new_keys: bool },
     Resolve { note: String },
 }
 
@@ -62,6 +64,10 @@ impl Selection {
             return match action {
                 Action::Cancel { reason } => node.send(CancelWorkflow::new(id).reason(reason)),
                 Action::Retry => node.send(RetryWorkflow::new(id)),
+                Action::Replace { new_id, input, new_keys } => {
+                    let request = ReplaceWorkflow::new(id, input.clone().unwrap_or_default());
+                    show_started(output, node.send(request.to(new_id.clone()).new_keys(*new_keys))?)
+                }
                 Action::Resolve { note } => node.send(ResolveWorkflow::new(id).note(note)),
             };
         }
@@ -99,7 +105,9 @@ impl Selection {
     fn list_page(&self, node: &Node, action: &Action, after: Option<&PlaceView>) -> Result<Vec<WorkflowView>> {
         match action {
             Action::Cancel { .. } => node.send(page!(ListWorkflows::new(), self, action, after)),
-            Action::Retry | Action::Resolve { .. } => node.send(page!(ListDeadLetters::new(), self, action, after)),
+            Action::Retry | Action::Replace { .. } | Action::Resolve { .. } => {
+                node.send(page!(ListDeadLetters::new(), self, action, after))
+            }
         }
     }
 
@@ -109,6 +117,9 @@ impl Selection {
                 node.send(page!(ChangeWorkflows::new(BulkAction::Cancel), self, action, after).reason(reason))
             }
             Action::Retry => node.send(page!(ChangeDeadLetters::new(BulkAction::Retry), self, action, after)),
+            Action::Replace { new_keys, .. } => {
+                node.send(page!(ReplaceDeadLetters::new(), self, action, after).new_keys(*new_keys))
+            }
             Action::Resolve { note } => {
                 node.send(page!(ChangeDeadLetters::new(BulkAction::Resolve), self, action, after).note(note))
             }

@@ -5,8 +5,8 @@ use tiebeam_api::Operation as _;
 use tiebeam_api::operations::{
     CancelWorkflow, ChangeDeadLetters, ChangeWorkflows, DeployDefinition, DryRunWorkflow, ForkWorkflow, GetDefinition,
     GetWorkflow, GetWorkflowAnswer, GetWorkflowHistory, ListDeadLetters, ListDefinitions, ListMapItems, ListMapRuns,
-    ListWorkflowSignals, ListWorkflowWaits, ListWorkflows, RemoveDefinition, ResolveWorkflow, RetryWorkflow,
-    SignalWithStartWorkflow, SignalWorkflow, SkipCompensation, StartWorkflow,
+    ListWorkflowSignals, ListWorkflowWaits, ListWorkflows, RemoveDefinition, ReplaceDeadLetters, ReplaceWorkflow,
+    ResolveWorkflow, RetryWorkflow, SignalWithStartWorkflow, SignalWorkflow, SkipCompensation, StartWorkflow,
 };
 use tiebeam_rights::Action::{self, Alter, Delete, Describe, Read, Write};
 use tiebeam_rights::Permissions;
@@ -15,7 +15,8 @@ use tiebeam_workflow::Workflows;
 
 pub(super) fn allow(operations: Operations, workflows: &Workflows) -> Operations {
     let lists = [ListWorkflows::DECLARATION, ListDeadLetters::DECLARATION];
-    let bulk_changes = [ChangeWorkflows::DECLARATION, ChangeDeadLetters::DECLARATION];
+    let bulk_changes = [ChangeWorkflows::DECLARATION, ChangeDeadLetters::DECLARATION, ReplaceDeadLetters::DECLARATION];
+    let restarts = [ForkWorkflow::DECLARATION, ReplaceWorkflow::DECLARATION];
     let reads = [
         GetWorkflow::DECLARATION,
         GetWorkflowHistory::DECLARATION,
@@ -43,7 +44,7 @@ pub(super) fn allow(operations: Operations, workflows: &Workflows) -> Operations
         .allow_by_acls(&bulk_changes, &[Need::named(Write, Definition, "definition")])
         .allow_by_acls(&[StartWorkflow::DECLARATION], &[start(), new_id(workflows, "id")])
         .allow_by_acls(&[SignalWithStartWorkflow::DECLARATION], &[start(), new_id(workflows, "id")])
-        .allow_by_acls(&[ForkWorkflow::DECLARATION], &[instance(workflows, Write), new_id(workflows, "to")])
+        .allow_by_acls(&restarts, &[instance(workflows, Write), new_id(workflows, "to")])
         .allow_by_acls(&reads, &[instance(workflows, Read)])
         .allow_by_acls(&changes, &[instance(workflows, Write)])
 }

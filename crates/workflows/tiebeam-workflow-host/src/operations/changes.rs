@@ -2,12 +2,13 @@
 
 use tiebeam_admin::{Call, Operations, Problem};
 use tiebeam_api::operations::{
-    CancelWorkflow, ChangeDeadLetters, ChangeWorkflows, ForkWorkflow, ListWorkflowSignals, ResolveWorkflow,
-    RetryWorkflow, SignalWithStartWorkflow, SignalWorkflow, SkipCompensation,
+    CancelWorkflow, ChangeDeadLetters, ChangeWorkflows, ForkWorkflow, ListWorkflowSignals, ReplaceDeadLetters,
+    ReplaceWorkflow, ResolveWorkflow, RetryWorkflow, SignalWithStartWorkflow, SignalWorkflow, SkipCompensation,
 };
 use tiebeam_api::{BulkAction as Action, BulkView, PlaceView, RefusedInstanceView, SignalView, StartedView};
 use tiebeam_workflow::{
-    BulkAction, BulkOutcome, InstanceFilter, NewInstance, StartSignal, UnreadSignal, WorkflowKind, Workflows,
+    BulkAction, BulkOutcome, InstanceFilter, NewInstance, Replacement, ReplacementKeys, StartSignal, UnreadSignal,
+    WorkflowKind, Workflows,
 };
 
 use super::instances::{filter, started_view};
@@ -22,6 +23,8 @@ pub(super) fn operations(workflows: &Workflows) -> Operations {
         .with_state(workflows, retry)
         .with_state(workflows, resolve)
         .with_state(workflows, fork)
+        .with_state(workflows, replace)
+        .with_state(workflows, replace_dead_letters)
         .with_state(workflows, unread_signals)
         .with_state(workflows, change_instances)
         .with_state(workflows, change_dead_letters)
@@ -104,6 +107,28 @@ async fn fork(
     Ok(started_view(to, 0, started))
 }
 
+async fn replace(workflows: Workflows, _: Call, request: ReplaceWorkflow) -> Result<StartedView, Problem> {
+    let ReplaceWorkflow { id, to, new_keys, input, .. } = request;
+    let mut replacement = Replacement::default();
+    replacement.id = to;
+    replacement.input = Some(input).filter(|input| !input.is_empty());
+    replacement.keys = replacement_keys(new_keys);
+
+    let replaced = workflows.replace(&id, &replacement).await.map_err(operate_problem)?;
+    Ok(started_view(replaced.id, replaced.version, replaced.started))
+}
+
+async fn replace_dead_letters(workflows: Workflows, _: Call, request: ReplaceDeadLetters) -> Result<BulkView, Problem> {
+    let ReplaceDeadLetters { new_keys, definition, status, before_ms, before, limit, .. } = request;
+    let filter = InstanceFilter { dead_letters: true, ..filter(definition, status, before_ms, before)? };
+    let outcome = workflows.bulk_replace(&filter, replacement_keys(new_keys), limit.unwrap_or(u32::MAX)).await;
+    Ok(bulk_view(outcome.map_err(Problem::unavailable)?))
+}
+
+fn replacement_keys(new_keys: Option<bool>) -> ReplacementKeys {
+    if new_keys == Some(true) { ReplacementKeys::New } else { ReplacementKeys::Inherited }
+}
+
 async fn change_instances(workflows: Workflows, _: Call, request: ChangeWorkflows) -> Result<BulkView, Problem> {
     let ChangeWorkflows { action, reason, note, definition, status, before_ms, before, limit, .. } = request;
     let filter = filter(definition, status, before_ms, before)?;
@@ -132,7 +157,10 @@ async fn change(
     limit: Option<u32>,
 ) -> Result<BulkView, Problem> {
     let outcome = workflows.bulk(&filter, &action, limit.unwrap_or(u32::MAX)).await;
-    let BulkOutcome { done, refused, next, .. } = outcome.map_err(Problem::unavailable)?;
+    Ok(bulk_view(outcome.map_err(Problem::unavailable)?))
+}
+
+fn bulk_view(BulkOutcome { done, refused, next, .. }: BulkOutcome) -> BulkView {
     let refused = refused.into_iter().map(|(id, error)| RefusedInstanceView { id, error: error.to_string() }).collect();
-    Ok(BulkView { done, refused, next: next.map(|(before_ms, before)| PlaceView { before_ms, before }) })
+    BulkView { done, refused, next: next.map(|(before_ms, before)| PlaceView { before_ms, before }) }
 }

@@ -60,6 +60,12 @@ pub(super) fn operate_problem(error: OperateError) -> Problem {
             Problem::new(StatusCode::UNPROCESSABLE_ENTITY, error)
         }
         OperateError::Refused { .. } => Problem::invalid(error),
+        OperateError::NotReplaced { .. } if error.is_retryable() => Problem::unavailable(error),
+        OperateError::NotReplaced { ref reason, .. }
+            if matches!(**reason, ForkError::Attribute(_) | ForkError::Refused { .. }) =>
+        {
+            Problem::invalid(error)
+        }
         _ => Problem::conflict(error),
     }
 }

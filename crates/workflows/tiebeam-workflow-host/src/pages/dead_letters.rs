@@ -4,7 +4,7 @@ use maud::{Markup, html};
 use tiebeam_api::ClusterView;
 use tiebeam_dashboard::elements::{empty, grouped};
 use tiebeam_dashboard::{Address, Context, Done, Fields, PageError, View, link};
-use tiebeam_workflow::{InstanceDetails, InstanceFilter, Workflows};
+use tiebeam_workflow::{InstanceDetails, InstanceFilter, Replacement, Workflows};
 
 use super::{workflow, workflows};
 
@@ -38,6 +38,10 @@ fn bulk_actions() -> Markup {
                 p { "Each resumes from just before its failure. Its last task runs again, with the same idempotency key." }
                 button.main formaction="dead-letters?do=retry" { "Retry the selected workflows" }
             } }
+            details data-key="replace" { summary { "Replace selected…" } div.form {
+                p { "Each starts anew with the newest definition. Tasks that have run keep their idempotency keys." }
+                button.main formaction="dead-letters?do=replace" { "Replace the selected workflows" }
+            } }
             details data-key="resolve" { summary { "Resolve selected…" } div.form {
                 p { "Takes them out of this list. Nothing is undone." }
                 label { "What was done" input name="note"; }
@@ -47,21 +51,28 @@ fn bulk_actions() -> Markup {
     }
 }
 
-/// Retries or resolves the selected workflows, one after the other. Stops at the first error.
+/// Retries, replaces or resolves the selected workflows, one after the other. Stops at the first error.
 pub(super) async fn change(workflows: Workflows, address: &Address, fields: &Fields) -> Result<Done, PageError> {
-    let is_retry = match address.require("do")? {
-        "retry" => true,
-        "resolve" => false,
-        other => return Err(PageError::Invalid(format!("do is {other:?}, expected retry or resolve"))),
+    let action = address.require("do")?;
+    let notice = match action {
+        "retry" => "retried-all",
+        "replace" => "replaced-all",
+        "resolve" => "resolved-all",
+        other => return Err(PageError::Invalid(format!("do is {other:?}, expected retry, replace or resolve"))),
     };
     if fields.get("id").is_empty() {
         return Err(PageError::Invalid("no workflow is selected".to_owned()));
     }
+
     for id in fields.all("id") {
-        let done = if is_retry { workflows.retry(id).await } else { workflows.resolve(id, fields.get("note")).await };
+        let done = match action {
+            "retry" => workflows.retry(id).await,
+            "replace" => workflows.replace(id, &Replacement::default()).await.map(drop),
+            _ => workflows.resolve(id, fields.get("note")).await,
+        };
         done.map_err(|error| workflow::page_error(&error))?;
     }
-    Ok(Done::new("dead-letters".to_owned(), if is_retry { "retried-all" } else { "resolved-all" }))
+    Ok(Done::new("dead-letters".to_owned(), notice))
 }
 
 fn topics(view: &ClusterView) -> Markup {

@@ -3,7 +3,7 @@
 use futures::StreamExt;
 use futures::stream;
 
-use super::{OperateError, Workflows, WorkflowsError};
+use super::{OperateError, Replacement, ReplacementKeys, Workflows, WorkflowsError};
 use crate::query::InstanceFilter;
 
 /// The number of instances that are processed concurrently.
@@ -49,18 +49,45 @@ impl Workflows {
         action: &BulkAction,
         limit: u32,
     ) -> Result<BulkOutcome, WorkflowsError> {
-        let page = self.list(filter, limit).await?;
-        let next = page.last().map(|last| (last.started_ms, last.view.id.clone()));
-
-        let each = page.into_iter().map(|instance| async move {
-            let id = instance.view.id;
-            let done = match action {
+        let apply = |id: String| async move {
+            match action {
                 BulkAction::Retry => self.retry(&id).await,
                 BulkAction::Cancel { reason } => self.cancel(&id, reason).await,
                 BulkAction::Resolve { note } => self.resolve(&id, note).await,
-            };
-            (id, done)
-        });
+            }
+        };
+        self.for_page(filter, limit, apply).await
+    }
+
+    /// As [`Workflows::bulk`], for [`Workflows::replace`] with its default ids and inputs.
+    ///
+    /// # Errors
+    /// As [`Workflows::bulk`].
+    pub async fn bulk_replace(
+        &self,
+        filter: &InstanceFilter,
+        keys: ReplacementKeys,
+        limit: u32,
+    ) -> Result<BulkOutcome, WorkflowsError> {
+        let replacement = &Replacement { keys, ..Replacement::default() };
+        self.for_page(filter, limit, |id| async move { self.replace(&id, replacement).await.map(drop) }).await
+    }
+
+    async fn for_page<F: Future<Output = Result<(), OperateError>>>(
+        &self,
+        filter: &InstanceFilter,
+        limit: u32,
+        apply: impl Fn(String) -> F,
+    ) -> Result<BulkOutcome, WorkflowsError> {
+        let page = self.list(filter, limit).await?;
+        let next = page.last().map(|last| (last.started_ms, last.view.id.clone()));
+
+        let mut each = Vec::new();
+        for instance in page {
+            let id = instance.view.id;
+            let applied = apply(id.clone());
+            each.push(async move { (id, applied.await) });
+        }
 
         let mut outcome = BulkOutcome { next, ..BulkOutcome::default() };
         let mut each = stream::iter(each).buffer_unordered(CONCURRENCY);

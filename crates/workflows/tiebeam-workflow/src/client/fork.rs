@@ -8,16 +8,17 @@ use tiebeam_wire::ClusterVersion;
 use super::deploy::{unexpected_reply, with_attributes};
 use super::{Started, Workflows, WorkflowsError, partition_of};
 use crate::command::{Command, Fork, Refusal, Reply, StartInstance};
-use crate::compaction::is_compacted;
+use crate::compaction::{self, is_compacted};
 use crate::event::{Event, RecordedEvent, effective, redrives};
 use crate::history::{self, HistoryError};
+use crate::inheritance::INHERITANCE;
 use crate::operation::Operation;
 use crate::query::InstanceDetails;
 use crate::search::Attributes;
 
-/// The attribute of a fork with a new input that names the first instance. By it, `tiebeam dead-letter replace` tells
-/// its own repetition from an id that is taken.
-const INPUT_FORK_ATTRIBUTE: &str = "tiebeam.new-input-for";
+/// The attribute of a replacement, and of a fork with a new input, that names the first instance. By it, a replacement
+/// tells its own repetition from an id that is taken.
+pub(super) const REPLACES_ATTRIBUTE: &str = "tiebeam.new-input-for";
 
 /// Describes why an instance was not started from the history of another one, or why the outcome is unknown.
 #[derive(Debug, thiserror::Error)]
@@ -68,6 +69,18 @@ pub enum ForkError {
     /// The version of the definition that the first instance ran was removed.
     #[error("the definition of workflow {0:?} was removed")]
     NoDefinition(String),
+    /// Another instance has the id that a replacement was to have.
+    #[error(
+        "workflow {0:?} exists already, so nothing was started or resolved; hint: choose an unused id or, if that \
+         workflow does replace this one, run tiebeam dead-letter resolve"
+    )]
+    Exists(String),
+    /// The instance has a replacement already, which has this id.
+    #[error("workflow {0:?} has replaced it already; hint: replace that one")]
+    Replaced(String),
+    /// A replacement can't take over the idempotency keys of the first instance, for this reason.
+    #[error("its idempotency keys can't be taken over, because {0}; hint: retry it, or ask for new keys")]
+    KeysUnknown(&'static str),
     /// The outcome is unknown: the instance may have been started. Trying again is safe.
     #[error(transparent)]
     Workflows(#[from] WorkflowsError),
@@ -103,7 +116,8 @@ impl Workflows {
     /// `input` replaces the input of the first instance; then `event` must be 1, and the new instance has `id` in its
     /// attribute `tiebeam.new-input-for`.
     ///
-    /// Events that were recorded together stay together, so the new instance may begin a few events earlier.
+    /// The end of a task and the events that follow from it stay together. To repeat a task, name the event that ended
+    /// it.
     ///
     /// # Errors
     /// [`ForkError`]
@@ -131,42 +145,53 @@ impl Workflows {
                 at_ms: self.timestamp_ms(partition_of(new_id)).await?,
             };
 
-            let partition = partition_of(new_id);
-            let mut attributes = self.attributes_of_fork(id, &start, kept.is_empty()).await?;
-            if has_new_input && self.cluster_version(partition).await? >= ClusterVersion::V3 {
-                attributes.insert(INPUT_FORK_ATTRIBUTE.to_owned(), id.to_owned());
+            let mut attributes =
+                if kept.is_empty() { self.attributes_of_input(&start).await? } else { self.own_attributes(id).await? };
+            if has_new_input && self.cluster_version(partition_of(new_id)).await? >= ClusterVersion::V3 {
+                attributes.insert(REPLACES_ATTRIBUTE.to_owned(), id.to_owned());
             }
-            let operation = match (kept.is_empty(), attributes.is_empty()) {
-                (true, true) => Operation::Command(Command::StartInstance(start)),
-                (true, false) => Operation::Start { start, attributes },
-                (false, true) => Operation::Command(Command::Fork(Fork { start, events: kept })),
-                (false, false) => Operation::Fork { fork: Fork { start, events: kept }, attributes },
-            };
-
-            let mut reply = self.operate(partition, operation.clone()).await?;
-            if reply == Reply::NotDeployed {
-                let definition = self.definition(&details.view.definition, Some(details.version)).await?;
-                let definition = definition.ok_or_else(|| ForkError::NoDefinition(id.to_owned()))?;
-                self.propose(partition, &Command::CopyDefinition(definition)).await?;
-                reply = self.operate(partition, operation).await?;
-            }
-
-            match self.check_existing(new_id, &details.view.definition, details.version, reply).await? {
-                Reply::Started => Ok(Started::Now),
-                Reply::AlreadyStarted { status } => Ok(Started::Before(status)),
-                Reply::Refused(refusal) => Err(ForkError::Refused { id: new_id.to_owned(), refusal }),
-                other => Err(unexpected_reply(partition, &other).into()),
-            }
+            self.start_fork(id, Fork { start, events: kept }, attributes).await
         })
     }
 
-    /// Returns the attributes of a fork of `id`: those of its input if it begins anew, or else those of `id`.
-    async fn attributes_of_fork(&self, id: &str, start: &StartInstance, is_new: bool) -> Result<Attributes, ForkError> {
-        if !is_new {
-            let mut attributes = self.attributes(id).await?.unwrap_or_default();
-            attributes.retain(|name, _| !name.starts_with("aws.") && !name.starts_with("tiebeam."));
-            return Ok(attributes);
+    /// Starts an instance that derives from `id`.
+    pub(super) async fn start_fork(&self, id: &str, fork: Fork, attributes: Attributes) -> Result<Started, ForkError> {
+        let new_id = fork.start.id.clone();
+        let name = fork.start.definition.clone();
+        let version = fork.start.version;
+        let operation = match (fork.events.is_empty(), attributes.is_empty()) {
+            (true, true) => Operation::Command(Command::StartInstance(fork.start)),
+            (true, false) => Operation::Start { start: fork.start, attributes },
+            (false, true) => Operation::Command(Command::Fork(fork)),
+            (false, false) => Operation::Fork { fork, attributes },
+        };
+
+        let partition = partition_of(&new_id);
+        let mut reply = self.operate(partition, operation.clone()).await?;
+        if reply == Reply::NotDeployed {
+            let definition = self.definition(&name, Some(version)).await?;
+            let definition = definition.ok_or_else(|| ForkError::NoDefinition(id.to_owned()))?;
+            self.propose(partition, &Command::CopyDefinition(definition)).await?;
+            reply = self.operate(partition, operation).await?;
         }
+
+        match self.check_existing(&new_id, &name, version, reply).await? {
+            Reply::Started => Ok(Started::Now),
+            Reply::AlreadyStarted { status } => Ok(Started::Before(status)),
+            Reply::Refused(refusal) => Err(ForkError::Refused { id: new_id, refusal }),
+            other => Err(unexpected_reply(partition, &other).into()),
+        }
+    }
+
+    /// Returns the attributes of instance `id` that the cluster hasn't set.
+    async fn own_attributes(&self, id: &str) -> Result<Attributes, ForkError> {
+        let mut attributes = self.attributes(id).await?.unwrap_or_default();
+        attributes.retain(|name, _| !name.starts_with("aws.") && !name.starts_with("tiebeam."));
+        Ok(attributes)
+    }
+
+    /// Returns the attributes that the definition takes from the input of a start.
+    pub(super) async fn attributes_of_input(&self, start: &StartInstance) -> Result<Attributes, ForkError> {
         let definition = self.definition(&start.definition, Some(start.version)).await?;
         let document = definition.and_then(|definition| with_attributes(&definition.source));
         // An input that isn't JSON makes the instance stuck, with the reason.
@@ -200,9 +225,13 @@ impl Workflows {
             return Err(ForkError::Redriven(id.clone()));
         }
 
-        let before = effective(&journal[..position]).into_iter();
+        // An event of the history may follow from the end of an earlier task, which must not be repeated.
+        let follows_outcome = positions.get(event as usize - 2) == Some(&position) && is_final(&journal[position..]);
+        let before = effective(&journal[..position + usize::from(follows_outcome)]).into_iter();
         let is_kept = |recorded: &&RecordedEvent| {
-            !recorded.event.is_end() && !matches!(recorded.event, Event::Resumed | Event::Retried { .. })
+            !recorded.event.is_end()
+                && !matches!(recorded.event, Event::Resumed | Event::Retried { .. })
+                && compaction::part(INHERITANCE, &recorded.event).is_none()
         };
         let kept: Vec<RecordedEvent> = before.filter(is_kept).cloned().collect();
 
@@ -212,5 +241,16 @@ impl Workflows {
             self.replay(details.clone(), kept.clone(), history::needs_compensation).await?
         };
         if has_effects { Err(ForkError::Effects { id: id.clone(), event }) } else { Ok(kept) }
+    }
+}
+
+/// Returns whether the first of `events` ends a task or a wait for good. The failure that has ended the instance
+/// doesn't, since a fork with it could only end in the same way.
+fn is_final(events: &[RecordedEvent]) -> bool {
+    let ends_instance = events.get(1).is_some_and(|next| next.event.is_end());
+    match events.first().map(|first| &first.event) {
+        Some(Event::TaskSucceeded { .. }) => true,
+        Some(Event::TaskFailed { .. } | Event::TimerFired { .. }) => !ends_instance,
+        _ => false,
     }
 }

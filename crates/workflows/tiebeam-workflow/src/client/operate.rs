@@ -3,9 +3,10 @@
 use bytes::Bytes;
 
 use super::deploy::unexpected_reply;
-use super::{Workflows, WorkflowsError, partition_of};
+use super::{ForkError, Workflows, WorkflowsError, partition_of};
 use crate::command::{Command, Message, Refusal, Reply};
-use crate::query::Status;
+use crate::operation::Operation;
+use crate::query::{InstanceDetails, Status};
 
 /// The operation of [`Workflows::retry`] in errors.
 pub(super) const RETRIED: &str = "retried";
@@ -61,6 +62,14 @@ pub enum OperateError {
         /// The step whose compensation is in progress or has failed.
         current: Option<String>,
     },
+    /// The replacement of the instance can't be started. The instance wasn't resolved.
+    #[error("workflow {id:?} can't be replaced: {reason}")]
+    NotReplaced {
+        /// Which instance.
+        id: String,
+        /// Why the new instance can't be started.
+        reason: Box<ForkError>,
+    },
     /// The outcome is unknown: the operation may have been applied. Trying again is safe.
     #[error(transparent)]
     Workflows(#[from] WorkflowsError),
@@ -82,6 +91,7 @@ impl OperateError {
     pub const fn is_retryable(&self) -> bool {
         match self {
             Self::Refused { refusal, .. } => refusal.is_retryable(),
+            Self::NotReplaced { reason, .. } => reason.is_retryable(),
             Self::Workflows(error) => error.is_retryable(),
             _ => false,
         }
@@ -143,32 +153,55 @@ impl Workflows {
     }
 
     /// Resumes a stuck instance, or a failed one from before the event that made it fail: the last task or step runs
-    /// again, with its idempotency key. From cluster version 4 on, a compensating instance ends the pause before its
-    /// next attempt.
+    /// again, with its idempotency key. Children that didn't complete continue with it. From cluster version 4 on, a
+    /// compensating instance ends the pause before its next attempt.
     ///
     /// # Errors
     /// [`OperateError`]
     pub async fn retry(&self, id: &str) -> Result<(), OperateError> {
-        let what = RETRIED;
-        let partition = partition_of(id);
-        let retry = Command::Retry { id: id.to_owned(), at_ms: self.timestamp_ms(partition).await? };
+        let at_ms = self.timestamp_ms(partition_of(id)).await?;
+        let retry = if self.has_version_5(id).await? {
+            Operation::Retry { id: id.to_owned(), at_ms }
+        } else {
+            Operation::Command(Command::Retry { id: id.to_owned(), at_ms })
+        };
 
-        let mut reply = self.propose(partition, &retry).await?;
-        if reply == Reply::NotDeployed {
-            let no_definition = || OperateError::NoDefinition(id.to_owned());
-            let details = self.details(id).await?.ok_or_else(|| OperateError::Unknown(id.to_owned()))?;
-            let definition = self.definition(&details.view.definition, Some(details.version)).await?;
-            let copy = Command::CopyDefinition(definition.ok_or_else(no_definition)?);
-            match self.propose(partition, &copy).await? {
-                Reply::Copied => reply = self.propose(partition, &retry).await?,
-                other => return Err(reply_error(id, what, other)),
-            }
-        }
-
-        match reply {
+        match self.reopen(id, retry).await? {
             Reply::Resumed => Ok(()),
             Reply::NotStuck { status: Status::Compensating } => self.retry_compensation(id).await,
-            other => Err(reply_error(id, what, other)),
+            other => Err(reply_error(id, RETRIED, other)),
+        }
+    }
+
+    /// Continues a cancelled instance where it was cancelled, unless it has run since `cancelled` was read.
+    pub(crate) async fn revive(&self, cancelled: &InstanceDetails) -> Result<(), OperateError> {
+        let id = &cancelled.view.id;
+        let position = cancelled.view.position;
+        if !self.has_version_5(id).await? {
+            return self.redrive(id, &format!("revived-at-{position}")).await;
+        }
+
+        let at_ms = self.timestamp_ms(partition_of(id)).await?;
+        match self.reopen(id, Operation::Revive { id: id.clone(), position, at_ms }).await? {
+            Reply::Resumed => Ok(()),
+            other => Err(reply_error(id, "revived", other)),
+        }
+    }
+
+    /// Proposes an operation that makes an instance run again. Copies the definition to its partition if necessary.
+    async fn reopen(&self, id: &str, operation: Operation) -> Result<Reply, OperateError> {
+        let partition = partition_of(id);
+        let reply = self.operate(partition, operation.clone()).await?;
+        if reply != Reply::NotDeployed {
+            return Ok(reply);
+        }
+
+        let details = self.details(id).await?.ok_or_else(|| OperateError::Unknown(id.to_owned()))?;
+        let definition = self.definition(&details.view.definition, Some(details.version)).await?;
+        let definition = definition.ok_or_else(|| OperateError::NoDefinition(id.to_owned()))?;
+        match self.propose(partition, &Command::CopyDefinition(definition)).await? {
+            Reply::Copied => Ok(self.operate(partition, operation).await?),
+            other => Ok(other),
         }
     }
 

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use futures::future::{BoxFuture, join_all, try_join_all};
+use tiebeam_wire::ClusterVersion;
 use tiebeam_wire::checksum::crc32c;
 
 use super::{Workflows, WorkflowsError};
@@ -124,13 +125,17 @@ impl Workflows {
         PartitionRestore { workflows: self, partition, id, sent: 0, buffer: BytesMut::new() }
     }
 
-    /// Lets the instances of the restore `id` run. All partitions must be restored.
+    /// Lets the instances of the restore `id` run, and offers the tasks again that workers held. All partitions must be
+    /// restored.
     ///
     /// # Errors
     /// [`TransferError`] of the first partition that failed.
     pub fn start_restored(&self, id: u64) -> BoxFuture<'_, Result<(), TransferError>> {
-        let each = (0..PARTITIONS).map(move |partition| self.restore(partition, id, RestoreStep::Start));
-        Box::pin(async move { try_join_all(each).await.map(drop) })
+        Box::pin(async move {
+            let releases = self.cluster_version(0).await? >= ClusterVersion::V5;
+            let step = if releases { RestoreStep::ReleaseAndStart } else { RestoreStep::Start };
+            try_join_all((0..PARTITIONS).map(|partition| self.restore(partition, id, step.clone()))).await.map(drop)
+        })
     }
 
     async fn count(&self, partition: u32, query: ExportQuery) -> Result<Contents, TransferError> {

@@ -258,6 +258,7 @@ impl Runner {
         if !runner.execution.has_started() {
             runner.apply_event(0, execution_started(version)).await?;
         }
+        runner.apply_inherited_results().await?;
         runner.record_restarts().await?;
         runner.catch_up().await?;
         Ok(runner)
@@ -325,7 +326,7 @@ impl Runner {
                 Err(Halt::MustReload(reason)) => return Exit::MustReload(reason),
                 Err(Halt::Interrupted) => {
                     // The next run doesn't know these children.
-                    self.cancel_children(|_| true);
+                    self.cancel_children(|_, _| true);
                     return interrupted();
                 }
             }
@@ -437,6 +438,20 @@ impl Runner {
 
     /// Passes an event to the execution. Its time is the current one, but at least `earliest_ms`.
     async fn apply_event(&mut self, earliest_ms: i64, event: Event) -> Result<(), Halt> {
+        self.apply_one_event(earliest_ms, event).await?;
+        self.apply_inherited_results().await
+    }
+
+    /// Ends the tasks whose results the replaced instance has got, before a worker can see them.
+    async fn apply_inherited_results(&mut self) -> Result<(), Halt> {
+        while let Some(event) = self.execution.next_inherited_result() {
+            tracing::debug!(instance = self.id, task = event.awaited_task(), "task ends with its inherited result");
+            self.apply_one_event(0, event).await?;
+        }
+        Ok(())
+    }
+
+    async fn apply_one_event(&mut self, earliest_ms: i64, event: Event) -> Result<(), Halt> {
         if self.unwritten.is_empty() {
             self.at_ms = self.clock.now_ms().max(earliest_ms);
         }

@@ -7,14 +7,18 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use tiebeam_states::execution::{Execution, TaskId, TaskRequest, TimerId};
 use tiebeam_states::history::{HistoryArchive, HistoryEvent};
-use tiebeam_wire::codec;
+use tiebeam_wire::codec::{self, DecodeError};
 
 use super::{Attempts, ExecutionState, Mismatch};
 use crate::compaction::{self, CHECKPOINT, DUE_BYTES, HISTORY};
 use crate::event::Event;
+use crate::inheritance::Inheritance;
 
 /// First byte of a checkpoint.
 const VERSION: u8 = 1;
+
+/// First byte of the checkpoint of a replacement, which its [`Inheritance`] follows.
+const REPLACEMENT_VERSION: u8 = 2;
 
 /// By how many bytes a journal grows before a compaction that was refused is tried again.
 const RETRY_BYTES: usize = 1024 * 1024;
@@ -28,6 +32,23 @@ struct Checkpoint {
     last_ms: i64,
     retried_ms: i64,
     offers: BTreeMap<u64, (String, Option<String>)>,
+}
+
+impl Checkpoint {
+    fn encode(&self, inheritance: &Inheritance) -> Vec<u8> {
+        if inheritance.is_empty() {
+            codec::encode(VERSION, self)
+        } else {
+            codec::encode(REPLACEMENT_VERSION, &(self, inheritance))
+        }
+    }
+
+    fn decode(bytes: &[u8]) -> Result<(Self, Inheritance), DecodeError> {
+        if bytes.first() == Some(&REPLACEMENT_VERSION) {
+            return codec::decode(REPLACEMENT_VERSION, bytes);
+        }
+        Ok((codec::decode(VERSION, bytes)?, Inheritance::default()))
+    }
 }
 
 /// The part of an execution that the next compaction replaces.
@@ -64,6 +85,7 @@ impl ExecutionState {
         let mut execution = self.execution.take().ok_or(CheckpointError::NotStarted)?;
         let open = execution.open_entries();
         self.attempts.retain(|(entry, _), _| open.contains(entry));
+        self.predecessors.retain_children(|entry| open.contains(entry));
         self.offers.retain(|task, _| self.tasks.contains_key(&TaskId(*task)));
 
         let tasks: Vec<TaskRequest> = self.tasks.values().cloned().collect();
@@ -83,7 +105,7 @@ impl ExecutionState {
             retried_ms: self.retried_ms,
             offers: self.offers.clone(),
         };
-        Ok((history.into(), codec::encode(VERSION, &checkpoint).into()))
+        Ok((history.into(), checkpoint.encode(self.inheritance()).into()))
     }
 
     /// Notes that the checkpoint has replaced the journal.
@@ -99,7 +121,7 @@ impl ExecutionState {
     }
 
     /// Collects the parts of `name`, and returns the whole with the last one.
-    fn join(&mut self, name: &str, event: &Event) -> Option<Vec<u8>> {
+    pub(super) fn join(&mut self, name: &str, event: &Event) -> Option<Vec<u8>> {
         let (part, is_last) = compaction::part(name, event)?;
         self.parts.extend_from_slice(part);
         is_last.then(|| std::mem::take(&mut self.parts))
@@ -116,7 +138,7 @@ impl ExecutionState {
     pub(super) fn read_checkpoint(&mut self, event: &Event) -> Result<(), Mismatch> {
         let Some(bytes) = self.join(CHECKPOINT, event) else { return Ok(()) };
         let unreadable = || Mismatch { what: "an unreadable checkpoint".to_owned() };
-        let checkpoint: Checkpoint = codec::decode(VERSION, &bytes).map_err(|_| unreadable())?;
+        let (checkpoint, inheritance) = Checkpoint::decode(&bytes).map_err(|_| unreadable())?;
         let (execution, tasks) = self.new_execution([0; 2]).restore(&checkpoint.interpreter).ok_or_else(unreadable)?;
         self.timeout = execution.timeout_timer();
         self.execution = Some(execution);
@@ -126,6 +148,8 @@ impl ExecutionState {
         self.last_ms = checkpoint.last_ms;
         self.retried_ms = checkpoint.retried_ms;
         self.offers = checkpoint.offers;
+        self.predecessors.inheritance = inheritance;
+        self.find_predecessors();
         Ok(())
     }
 }
@@ -144,9 +168,13 @@ mod tests {
             retried_ms: 8,
             offers: [(9, ("a".to_owned(), None))].into(),
         };
-        assert_eq!(
-            codec::encode(VERSION, &checkpoint),
-            [1, 1, b'i', 1, 2, 6, 1, 4, 1, 10, 12, 14, 16, 1, 9, 1, b'a', 0]
-        );
+        let golden = [1, 1, b'i', 1, 2, 6, 1, 4, 1, 10, 12, 14, 16, 1, 9, 1, b'a', 0];
+        assert_eq!(checkpoint.encode(&Inheritance::default()), golden);
+
+        let mut inheritance = Inheritance::default();
+        inheritance.steps.insert(crate::StepId { name: "s".to_owned(), occurrence: 1 }, "k".to_owned());
+        let encoded = checkpoint.encode(&inheritance);
+        assert_eq!(encoded, [&[2], &golden[1..], &[1, 1, b's', 1, 1, b'k', 0, 0, 0]].concat());
+        assert_eq!(Checkpoint::decode(&encoded).unwrap().1, inheritance);
     }
 }

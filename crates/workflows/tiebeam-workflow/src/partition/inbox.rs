@@ -8,6 +8,7 @@ use super::received::Received;
 use crate::command::{Message, Refusal, TaskReport};
 use crate::limits::{INBOX_BYTES_MAX, INBOX_MESSAGES_MAX, JOURNAL_FULL};
 use crate::signal::UnreadSignal;
+use crate::task::TASK_NOT_SENT;
 
 /// The number of ids that are stored after their messages were removed, to recognise repetitions.
 const IDS_MAX: usize = 64;
@@ -100,6 +101,14 @@ impl Inbox {
         self.ids.push_back(id);
         self.last_number += 1;
         self.messages.push(Received { number: self.last_number, message, sent_ms });
+    }
+
+    /// Adds the report that releases the task with `token`. No limit applies, and it precedes any timeout of the task.
+    pub(super) fn add_release(&mut self, token: String) {
+        let report = TaskReport::Failed { error: TASK_NOT_SENT.to_owned(), cause: String::new() };
+        let message = Message::ReportTask { token, at_ms: 0, report };
+        self.last_number += 1;
+        self.messages.push(Received { number: self.last_number, message, sent_ms: None });
     }
 
     /// Returns a message that was removed to its place.

@@ -272,6 +272,14 @@ impl Instance {
         self.awaited.iter().filter(|(task, awaited)| awaited.is_open() && !self.inbox.has_take_request(*task))
     }
 
+    /// Returns the tokens of the tasks that a worker or a service has got, and whose outcome it hasn't reported.
+    pub(super) fn held_tokens(&self) -> Vec<String> {
+        let held = self.awaited.iter().filter(|(task, awaited)| {
+            (awaited.is_started || self.inbox.has_take_request(*task)) && !self.inbox.has_outcome(&awaited.token)
+        });
+        held.map(|(_, awaited)| awaited.token.clone()).collect()
+    }
+
     /// Whether a task waits for a worker.
     pub(super) fn is_open(&self, task: u64) -> bool {
         self.awaited.get(task).is_some_and(AwaitedTask::is_open) && !self.inbox.has_take_request(task)

@@ -2,7 +2,9 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::event::{self, Event, RecordedEvent};
+use crate::continuation::QUERY_PREFIX;
+use crate::event::{self, Event, RecordedEvent, StepId};
+use crate::signal::SIGNAL_PREFIX;
 
 /// Events in order, with the time and the node of each record.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -95,6 +97,49 @@ impl Journal {
         cause.unwrap_or(end)
     }
 
+    /// As [`Journal::retry_point`], for code that runs steps concurrently. The step that the error names may have failed
+    /// before others ended, and others may have failed just before it.
+    pub(super) fn failure_point(&self) -> u32 {
+        let point = self.retry_point();
+        let Some(Event::Failed { error }) = self.events.last() else { return point };
+
+        let events = self.effective_events();
+        let named = events.iter().rev().find_map(|(position, event)| match event {
+            Event::StepFailed { step, last: true, .. } if error.contains(&format!("step {step} failed")) => {
+                Some((*position, step))
+            }
+            _ => None,
+        });
+        let Some((cause, failed)) = named else { return point };
+
+        let mut first = point;
+        for (position, event) in events.into_iter().rev() {
+            // The code has handled a failure if it started this step after it.
+            let is_cause_started = matches!(event, Event::StepStarted { step, .. } if step == failed);
+            if is_cause_started || is_irreversible(event, failed) {
+                break;
+            }
+            if matches!(event, Event::StepFailed { last: true, .. }) {
+                first = position;
+            }
+        }
+        if first <= cause { first } else { point }
+    }
+
+    /// Returns the position of the event with which the cancellation of the cancelled instance began.
+    pub(super) fn cancellation_point(&self) -> u32 {
+        let mut events = self.effective_events().into_iter();
+        let request = events.find(|(_, event)| matches!(event, Event::CancelRequested { .. }));
+        request.map_or_else(|| self.position().saturating_sub(1), |(position, _)| position)
+    }
+
+    /// Returns the events that no retry has undone, with their positions.
+    fn effective_events(&self) -> Vec<(u32, &Event)> {
+        let recorded: Vec<RecordedEvent> = self.recorded(0).collect();
+        let positions = event::effective_positions(&recorded).into_iter();
+        positions.map(|position| (position as u32, &self.events[position])).collect()
+    }
+
     /// Sets the time and the node of the events that follow.
     pub(super) fn stamp(&mut self, at_ms: i64, node: u64, term: u64) {
         self.stamps.push(Stamp { position: self.position(), at_ms, node, term });
@@ -114,5 +159,15 @@ impl Journal {
     /// When the last event was recorded; 0 if unknown.
     pub(crate) fn last_ms(&self) -> i64 {
         self.stamps.last().map_or(0, |stamp| stamp.at_ms)
+    }
+}
+
+/// Returns whether a retry of the step `failed` must keep `event`. A signal would not come again, and a step of another
+/// name may have cleaned up after the failure.
+fn is_irreversible(event: &Event, failed: &StepId) -> bool {
+    match event {
+        Event::StepCompleted { step, .. } => step.name.starts_with(SIGNAL_PREFIX),
+        Event::StepStarted { step, .. } => step.name != failed.name && !step.name.starts_with(QUERY_PREFIX),
+        _ => false,
     }
 }

@@ -62,7 +62,8 @@ impl Partition {
         Reply::Sent
     }
 
-    pub(super) fn retry(&mut self, id: &str, at_ms: i64) -> Reply {
+    /// Resumes a stuck instance, or a failed one without its events from `undone_from` on.
+    pub(super) fn retry(&mut self, id: &str, at_ms: i64, undone_from: fn(&Journal) -> u32) -> Reply {
         match self.status(id) {
             None => Reply::Unknown,
             Some(Status::Stuck) => {
@@ -71,8 +72,18 @@ impl Partition {
                 instance.stamp(at_ms, 0, term);
                 self.resume(id)
             }
-            Some(Status::Failed) => self.reopen(id, at_ms, Journal::retry_point),
+            Some(Status::Failed) => self.reopen(id, at_ms, undone_from),
             Some(status) => Reply::NotStuck { status },
+        }
+    }
+
+    /// Makes a cancelled instance continue as if the request had not come. `position` recognises a repetition.
+    pub(super) fn revive(&mut self, id: &str, position: u32, at_ms: i64) -> Reply {
+        let Some((found, _)) = self.find(id) else { return Reply::Unknown };
+        match found.details.view {
+            view if view.position != position => Reply::Resumed,
+            view if view.status == Status::Cancelled => self.reopen(id, at_ms, Journal::cancellation_point),
+            view => Reply::NotStuck { status: view.status },
         }
     }
 

@@ -32,6 +32,8 @@ pub(crate) enum RestoreStep {
     Install { bytes: u64 },
     /// Lets the instances run.
     Start,
+    /// As `Start`, and offers the tasks again that workers and services held. Needs cluster version 5.
+    ReleaseAndStart,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -98,7 +100,10 @@ impl Partition {
         if let Restoration::Paused { id: known } | Restoration::Started { id: known } = self.restoration
             && known == id
         {
-            if step == RestoreStep::Start {
+            if step == RestoreStep::ReleaseAndStart && self.is_paused() {
+                self.release_held_tasks();
+            }
+            if matches!(step, RestoreStep::Start | RestoreStep::ReleaseAndStart) {
                 self.restoration = Restoration::Started { id };
             }
             return RestoreReply::Installed;
@@ -130,6 +135,30 @@ impl Partition {
                 self.abandon_restore();
                 RestoreReply::Invalid(format!("snapshot can't be read: {error}"))
             }
+        }
+    }
+
+    /// Makes the instances offer or send the tasks again whose reports may have gone to the cluster of the backup.
+    fn release_held_tasks(&mut self) {
+        if tiebeam_world::mutation("keep-tasks-taken") {
+            return;
+        }
+
+        let holders = self.instances.after(None).filter(|(_, instance)| !instance.held_tokens().is_empty());
+        let ids: Vec<String> = holders.map(|(id, _)| id).collect();
+        for id in ids {
+            let Some(instance) = self.instances.get_mut(&id) else { continue };
+            let tokens = instance.held_tokens();
+            tracing::debug!(instance = id, tasks = tokens.len(), "restored tasks are released");
+            for token in tokens {
+                instance.inbox.add_release(token);
+                self.messages += 1;
+            }
+
+            if self.instances.wake(&id) {
+                self.requeue(&id);
+            }
+            self.instances.settle();
         }
     }
 
@@ -319,6 +348,10 @@ mod tests {
             partition.snapshot(),
             [&Partition::new().snapshot()[..], &[6, 0, 0, 0, 3, 1, 7, 1, 1, b's']].concat()
         );
+        let release = RestoreCommand { id: 7, step: RestoreStep::ReleaseAndStart }.encode();
+        assert_eq!(release[..], [3, 7, 3]);
+        assert!(partition.admit(&release, ClusterVersion::V4).is_err());
+        assert_eq!(partition.admit(&release, ClusterVersion::V5), Ok(()));
         assert_eq!(ExportQuery::Read { token: 5, at: 6 }.encode(), [3, 3, 5, 6]);
     }
 }

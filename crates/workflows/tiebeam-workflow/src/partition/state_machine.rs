@@ -9,7 +9,7 @@ use tiebeam_wire::codec::DecodeError;
 use super::checks::size_refusal;
 use super::dump::{self, Dump, DumpReader};
 use super::instances::Instances;
-use super::{Partition, RestoreCommand, actor_rows, peek_keys, snapshot};
+use super::{Partition, RestoreCommand, RestoreReply, RestoreStep, actor_rows, peek_keys, snapshot};
 use crate::command::{Command, LONG_REASON_VERSION, Refusal, Reply};
 use crate::limits::{ERROR_BYTES_MAX, REASON_BYTES_MAX};
 use crate::operation::{OPERATIONS_VERSION, Operation, V4_OPERATIONS_VERSION};
@@ -66,13 +66,20 @@ impl StateMachine for Partition {
         }
 
         let refuse = |started: Vec<Option<&str>>| self.overload.refuse(&started, |id| self.status(id));
-        let refused = if RestoreCommand::decode(command).is_some() {
+        let refused = if let Some(restore) = RestoreCommand::decode(command) {
+            if restore.step == RestoreStep::ReleaseAndStart && version < ClusterVersion::V5 {
+                return Err(RestoreReply::Invalid("this step needs cluster version 5".to_owned()).encode());
+            }
             None
         } else if let Some(format @ (OPERATIONS_VERSION | V4_OPERATIONS_VERSION)) = command.first().copied() {
             let operations = Operation::decode_all(command).map_err(undecodable)?;
             let needs_version_4 = format == V4_OPERATIONS_VERSION || operations.iter().any(Operation::needs_version_4);
             if needs_version_4 && version < ClusterVersion::V4 {
                 return Err(Reply::Refused(Refusal::NeedsVersion4).encode());
+            }
+            if operations.iter().any(Operation::needs_version_5) && version < ClusterVersion::V5 {
+                // The leaders of earlier releases answer the same.
+                return Err(Reply::Refused(Refusal::Undecodable("it needs cluster version 5".to_owned())).encode());
             }
             refuse(operations.iter().map(Operation::started_id).collect()).map(Reply::Batch)
         } else {

@@ -8,7 +8,7 @@ use serde::de::DeserializeOwned;
 use tiebeam_world::CLOCK_SKEW_MAX;
 
 use super::Wf;
-use crate::child::{self, ChildWorkflow};
+use crate::child::{self, ChildWorkflow, Parent};
 use crate::client::Started;
 use crate::query::Status;
 use crate::retry::{Retry, StepError, WorkflowError};
@@ -72,7 +72,7 @@ impl Wf {
     ///
     /// # Errors
     /// [`WorkflowError::Step`] if the child can't be started, failed, or was cancelled; the same on every replay. If
-    /// this workflow is retried, a child that failed is retried with it.
+    /// this workflow is retried, a child that didn't complete is retried with it.
     pub async fn child(&self, name: &str, child: ChildWorkflow) -> Result<Bytes, WorkflowError> {
         self.child_step(name, child, Bytes::new()).await
     }
@@ -87,20 +87,29 @@ impl Wf {
             let workflows = run.workflows().ok_or_else(none)?;
 
             let _waits = run.begin_waiting_for_child(child.name());
-            let started = child.start(workflows, &call.key, run.instance_started_ms).await;
-            let started = started.map_err(|error| failed(error.to_string()))?;
+            let parent =
+                Parent { workflows, id: run.id(), earliest_ms: run.instance_started_ms, attempt_ms: run.retried_ms };
+            let own_id = run.child_id(&call.key);
+            let started = if own_id != call.key && child::details(workflows, &call.key).await.is_some() {
+                child.start(&parent, &own_id, Some(&call.key)).await
+            } else {
+                // If an earlier child was removed, its id gives the new one the same idempotency keys.
+                child.start(&parent, &call.key, None).await
+            };
+            let (id, started) = started.map_err(|error| failed(error.to_string()))?;
 
             // An instance with this id may have existed before, and have been removed earlier than its child. The two
             // times come from two clocks, each of which may be off.
-            if matches!(started, Started::Before(_))
-                && let Some(existing) = child::details(workflows, &call.key).await
+            if id == own_id
+                && matches!(started, Started::Before(_))
+                && let Some(existing) = child::details(workflows, &id).await
                 && time_between(existing.started_ms, run.instance_started_ms) > 2 * CLOCK_SKEW_MAX
             {
-                return Err(failed(format!("workflow {} exists already, and is older than its parent", call.key)));
+                return Err(failed(format!("workflow {id} exists already, and is older than its parent")));
             }
 
-            let ended = child::wait_for_end(workflows, &call.key, started, run.retried_ms).await;
-            let view = ended.ok_or_else(|| failed(format!("workflow {} was forgotten", call.key)))?.view;
+            let ended = child.wait_for_end(&parent, &id, started).await;
+            let view = ended.ok_or_else(|| failed(format!("workflow {id} was forgotten")))?.view;
             match view.status {
                 Status::Completed => Ok(view.result),
                 status => Err(failed(format!("workflow {} is {}: {}", view.id, status.as_str(), view.error))),

@@ -1,5 +1,6 @@
 //! The state of one run of an instance, shared between its code and its driver.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::future::poll_fn;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -14,8 +15,9 @@ use super::order::Origin;
 use super::state::{Claim, Failures, Outcome, Purpose, State, StepDeclaration};
 use crate::client::Workflows;
 use crate::command::Sleep;
-use crate::continuation::{self, FIRST_RUN};
+use crate::continuation::{self, run_number};
 use crate::event::{Event, RecordedEvent, StepId, effective};
+use crate::inheritance::Inheritance;
 use crate::limits::{RESULT_BYTES_MAX, truncate_error};
 use crate::partition::{Inbox, LoadedInstance};
 use crate::retry::{Retry, StepError, WorkflowError};
@@ -53,6 +55,8 @@ pub(crate) struct Run {
     pub(super) instance_started_ms: i64,
     /// When the instance was last retried; 0 if never.
     pub(super) retried_ms: i64,
+    /// The keys that its steps had in the instance that it replaces.
+    inherited_keys: BTreeMap<StepId, String>,
     pub(super) clock: InstanceClock,
     pub(super) version: VersionSource,
     workflows: Option<Workflows>,
@@ -128,6 +132,7 @@ impl Run {
             term,
             instance_started_ms,
             retried_ms,
+            inherited_keys: inherited_keys(load.journal.events()),
             clock,
             version,
             workflows,
@@ -151,6 +156,7 @@ impl Run {
             term: 0,
             instance_started_ms: 0,
             retried_ms: 0,
+            inherited_keys: BTreeMap::new(),
             clock: InstanceClock::new(ClusterClock::default(), 0),
             version: Arc::new(|| ClusterVersion::NEWEST),
             workflows: None,
@@ -204,11 +210,16 @@ impl Run {
         &self.id
     }
 
+    /// Returns the idempotency key of a step.
     pub(super) fn key(&self, step: &StepId) -> String {
-        match self.number {
-            FIRST_RUN => format!("{}/{}/{}", self.id, step.name, step.occurrence),
-            number => format!("{}/{}/{number}.{}", self.id, step.name, step.occurrence),
-        }
+        self.inherited_keys.get(step).cloned().unwrap_or_else(|| continuation::step_key(&self.id, self.number, step))
+    }
+
+    /// Returns the id of the child that this instance starts in the step with `key`. It is `key`, unless that is
+    /// inherited.
+    pub(super) fn child_id(&self, key: &str) -> String {
+        let inherited = self.inherited_keys.iter().find(|(_, inherited)| *inherited == key);
+        inherited.map_or_else(|| key.to_owned(), |(step, _)| continuation::step_key(&self.id, self.number, step))
     }
 
     pub(super) fn state(&self) -> MutexGuard<'_, State> {
@@ -465,7 +476,10 @@ impl Run {
     }
 }
 
-/// Returns the number of the run whose journal begins with `first`.
-fn run_number(first: Option<&Event>) -> u32 {
-    first.and_then(continuation::run_begun_by).map_or(FIRST_RUN, |(number, _)| number)
+/// Returns the keys that a replacement has inherited.
+fn inherited_keys(journal: &[Event]) -> BTreeMap<StepId, String> {
+    Inheritance::from_events(journal).map(|inheritance| inheritance.steps).unwrap_or_else(|error| {
+        tracing::error!(%error, "inherited idempotency keys can't be read, so the steps get new ones");
+        BTreeMap::new()
+    })
 }

@@ -15,8 +15,9 @@ use tracing::Instrument as _;
 use super::children::Child;
 use super::{Halt, Runner, TaskOutcome, task_outcome_event};
 use crate::binding::Dispatched;
+use crate::child;
 use crate::event::Event;
-use crate::execution::Attempts;
+use crate::execution::{Attempts, ExecutionState};
 use crate::permits::RequestContext;
 use crate::task::{TaskCall, TaskError, activity_name, is_file_task, signal_name};
 
@@ -82,43 +83,53 @@ impl Runner {
 
     /// Notes the children for which the journal waits. Their tasks may be abandoned before this run starts them.
     pub(super) fn inherit_children(&mut self) {
-        let children = self.calls().filter_map(|(id, task)| Some((*id, Child::of(task)?.ok()?)));
+        let children = self.calls().filter_map(|(id, task)| Some((*id, self.child(task)?.ok()?)));
         self.inherited_children =
             children.filter(|(_, child)| child.is_awaited()).map(|(id, child)| (id, child.id)).collect();
     }
 
     /// Cancels the child workflows that the execution no longer waits for. If the node dies at this moment, they may
     /// continue.
-    pub(super) fn cancel_unneeded_children(&self) {
-        self.cancel_children(|task| !self.execution.tasks().contains_key(task));
+    pub(super) fn cancel_unneeded_children(&mut self) {
+        self.cancel_children(|execution, task| !execution.tasks().contains_key(task));
     }
 
-    /// Cancels the child workflows of the tasks that `is_abandoned` selects.
-    pub(super) fn cancel_children(&self, is_abandoned: impl Fn(&TaskId) -> bool) {
+    /// Stops the tasks that `is_abandoned` selects, and cancels their child workflows.
+    pub(super) fn cancel_children(&mut self, is_abandoned: impl Fn(&ExecutionState, &TaskId) -> bool) {
         let Some(workflows) = self.registry.workflows() else { return };
-        let running = self.running.iter().filter_map(|(task, running)| Some((task, running.child.as_ref()?)));
-        let abandoned = running.chain(&self.inherited_children).filter(|(task, _)| is_abandoned(task));
-        for child in abandoned.map(|(_, child)| child.clone()) {
-            let workflows = workflows.clone();
-            let reason = format!("workflow {} doesn't wait for it any more", self.id);
-            tiebeam_world::spawn("workflow.cancel", async move {
-                if let Err(error) = workflows.cancel(&child, &reason).await {
-                    tracing::debug!(child, %error, "child not cancelled");
-                }
-            });
+
+        // The tasks stop first, because a task revives a child that its parent has cancelled.
+        let stopped = self.running.extract_if(.., |task, _| is_abandoned(&self.execution, task));
+        let mut children: Vec<String> = stopped.filter_map(|(_, running)| running.child).collect();
+        let inherited = self.inherited_children.extract_if(.., |task, _| is_abandoned(&self.execution, task));
+        children.extend(inherited.map(|(_, child)| child));
+
+        for child in children {
+            tiebeam_world::spawn("workflow.cancel", child::abandon(workflows.clone(), child, self.id.clone()));
         }
+    }
+
+    /// Returns the child that a task starts, or `None` if it starts none.
+    fn child(&self, request: &TaskRequest) -> Option<Result<Child, TaskError>> {
+        let mut child = Child::of(request)?;
+        if let Ok(child) = &mut child
+            && let Some(earlier) = self.execution.earlier_child(request)
+        {
+            child.follow(earlier, &self.id);
+        }
+        Some(child)
     }
 
     fn start(&self, request: &TaskRequest) -> RunningTask {
         let outcomes = self.outcome_sender.clone();
         let id = request.id;
-        let child = Child::of(request);
+        let child = self.child(request);
         let waits_for = child.as_ref().and_then(|child| child.as_ref().ok()).filter(|child| child.is_awaited());
         let waits_for = waits_for.map(|child| child.id.clone());
 
         let work = match child {
             Some(child) => self.start_child(child, self.execution.attempts(request)),
-            None => self.call_with_key(request, self.key(request)),
+            None => self.call_with_key(request, self.execution.key(request)),
         };
         let context = RequestContext::new(self.execution.definition(), self.id.as_str().into(), self.started_ms);
         let work = context.scope(work);
@@ -139,17 +150,11 @@ impl Runner {
         match child.and_then(|child| Ok((child, self.registry.workflows().cloned().ok_or_else(none)?))) {
             Ok((mut child, workflows)) => {
                 child.is_handler = self.is_handler;
-                child.run(workflows, self.registry.published_versions(), attempts).map_ok(Dispatched::Done).boxed()
+                let published = self.registry.published_versions();
+                child.run(workflows, published, self.id.clone(), attempts).map_ok(Dispatched::Done).boxed()
             }
             Err(error) => ready(Err(error)).boxed(),
         }
-    }
-
-    /// Returns the idempotency key of a task.
-    pub(super) fn key(&self, request: &TaskRequest) -> String {
-        let key = format!("{}/{}{}", self.id, request.entry, if request.is_compensation { "/undo" } else { "" });
-        // A map reads and writes several files in one entry into its state.
-        if is_file_task(&request.resource) { format!("{key}/{}", request.id.0) } else { key }
     }
 
     pub(super) fn call_with_key(&self, request: &TaskRequest, key: String) -> Work {

@@ -6,8 +6,9 @@ use tiebeam_states::execution::TaskRequest;
 use tiebeam_states::failure::names;
 use tiebeam_states::value::{Fields, Value};
 use tiebeam_units::format_timestamp;
+use tiebeam_wire::checksum::crc32c;
 
-use crate::child::{self, ChildError, ChildWorkflow};
+use crate::child::{self, ChildError, ChildWorkflow, Parent};
 use crate::client::{Started, Workflows};
 use crate::execution::{Attempts, TIMED_OUT, parse};
 use crate::failure::Failure;
@@ -15,7 +16,7 @@ use crate::failure_notice::HANDLER_ATTRIBUTE;
 use crate::limits::CAUSE_BYTES_MAX;
 use crate::published::{PublishedVersions, Selection};
 use crate::query::{InstanceDetails, Status};
-use crate::task::{AWS_ARN_PREFIX, START_EXECUTION_PREFIX, TaskError};
+use crate::task::{AWS_ARN_PREFIX, START_EXECUTION_PREFIX, TaskError, child_id, child_machine};
 
 /// The child workflow that a task starts.
 pub(super) struct Child {
@@ -25,6 +26,8 @@ pub(super) struct Child {
     qualified: Option<(String, String)>,
     /// Whether the definition chose the name.
     is_named: bool,
+    /// The child that has begun this work for a replaced parent, or before a redrive.
+    earlier: Option<String>,
     /// Whether it gets [`HANDLER_ATTRIBUTE`].
     pub(super) is_handler: bool,
     end: Completion,
@@ -57,29 +60,37 @@ impl Child {
 
     fn read(request: &TaskRequest, end: Completion) -> Result<Self, TaskError> {
         let field = |name: &str| request.input.get(name).filter(|value| **value != Value::Null);
-        let machine = field("StateMachineArn").and_then(Value::as_str);
-        let machine = machine.ok_or_else(|| aws_error("Validation", "StateMachineArn is missing or no text"))?;
-        let machine = machine.split_once(":stateMachine:").map_or(machine, |(_, machine)| machine);
-        let qualified = machine.split_once(':');
-        let machine = qualified.map_or(machine, |(machine, _)| machine);
+        let no_machine = || aws_error("Validation", "StateMachineArn is missing or no text");
+        let (machine, qualifier) = child_machine(request).ok_or_else(no_machine)?;
+        let id = child_id(request, &request.token).ok_or_else(no_machine)?;
 
         let input = match field("Input") {
             Some(Value::String(text)) => text.to_string(),
             Some(value) => value.to_string(),
             None => "{}".to_owned(),
         };
-        let name = field("Name").and_then(Value::as_str);
-        // The name is the same whichever node makes this attempt.
-        let generated_name = || request.token.rsplit('/').next().unwrap_or_default();
 
         Ok(Self {
-            id: format!("{machine}:{}", name.unwrap_or_else(generated_name)),
+            id,
             workflow: ChildWorkflow::deployed(machine, input),
-            qualified: qualified.map(|(machine, qualifier)| (machine.to_owned(), qualifier.to_owned())),
-            is_named: name.is_some(),
+            qualified: qualifier.map(|qualifier| (machine.to_owned(), qualifier.to_owned())),
+            is_named: field("Name").and_then(Value::as_str).is_some(),
+            earlier: None,
             is_handler: false,
             end,
         })
+    }
+
+    /// Makes this child of `parent` take over from the child `earlier`, if that ran the same definition.
+    pub(super) fn follow(&mut self, earlier: String, parent: &str) {
+        if !self.is_awaited() || earlier.split_once(':').is_none_or(|(machine, _)| machine != self.definition()) {
+            return;
+        }
+
+        if earlier == self.id {
+            self.id = format!("{earlier}-{:08x}", crc32c(parent.as_bytes()));
+        }
+        self.earlier = Some(earlier);
     }
 
     /// Returns whether the task lasts until the child has ended.
@@ -107,6 +118,7 @@ impl Child {
         self,
         workflows: Workflows,
         published: Option<Arc<dyn PublishedVersions>>,
+        parent_id: String,
         attempts: Attempts,
     ) -> Result<Value, TaskError> {
         let mut selection = match self.select(published).await {
@@ -119,15 +131,23 @@ impl Child {
             selection.attributes.insert(HANDLER_ATTRIBUTE.to_owned(), true.to_string());
         }
 
-        let started = self.workflow.clone().select(selection).start(&workflows, &self.id, attempts.first_ms).await;
-        let started = started.map_err(|error| match error {
+        let workflow = self.workflow.clone().select(selection);
+        let parent = Parent {
+            workflows: &workflows,
+            id: &parent_id,
+            earliest_ms: attempts.first_ms,
+            attempt_ms: attempts.last_ms,
+        };
+        let started = workflow.start(&parent, &self.id, self.earlier.as_deref()).await;
+        let (id, started) = started.map_err(|error| match error {
             ChildError::NotDeployed(why) => aws_error("StateMachineDoesNotExist", why),
             ChildError::IdTaken(why) => aws_error("ExecutionAlreadyExists", why),
             ChildError::Refused(why) => aws_error("Validation", why),
         })?;
 
-        let forgotten = || TaskError::new(names::TASK_FAILED, format!("execution {} was forgotten", self.id));
+        let forgotten = || TaskError::new(names::TASK_FAILED, format!("execution {id} was forgotten"));
         if self.is_named
+            && id == self.id
             && let Started::Before(status) = started
         {
             let existing = child::details(&workflows, &self.id).await.ok_or_else(forgotten)?;
@@ -150,7 +170,7 @@ impl Child {
             ]));
         }
 
-        let ended = child::wait_for_end(&workflows, &self.id, started, attempts.last_ms).await.ok_or_else(forgotten)?;
+        let ended = workflow.wait_for_end(&parent, &id, started).await.ok_or_else(forgotten)?;
         let mut description = describe(&ended, self.end);
         if ended.view.status == Status::Completed {
             return Ok(description.into());

@@ -38,7 +38,7 @@ impl Runner {
             }
             Ok(_) => {
                 // The next run doesn't know these children.
-                self.cancel_children(|_| true);
+                self.cancel_children(|_, _| true);
                 Some(Exit::MustReload(full.to_string()))
             }
             Err(lost) => Some(Exit::MustReload(lost.to_string())),

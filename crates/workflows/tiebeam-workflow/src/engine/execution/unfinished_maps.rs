@@ -68,7 +68,7 @@ impl Runner {
     async fn write_files(&self, files: Vec<TaskRequest>) -> Result<(), WriteError> {
         for file in files {
             // A later task may get the number of this one, since it isn't recorded.
-            let key = format!("{}/unfinished-{}", self.key(&file), self.position);
+            let key = format!("{}/unfinished-{}", self.execution.key(&file), self.position);
             match self.call_with_key(&file, key).await.map_err(WriteError::Failed)? {
                 Dispatched::Done(_) => {}
                 Dispatched::Offered { .. } => return Err(WriteError::BoundToActivity),
