@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use super::branch::{Branch, BranchId};
-use super::{Execution, Revision};
+use super::{Execution, Revision, TaskRequest};
 use crate::definition::{Resource, State};
 use crate::failure::Failure;
 use crate::random::Random;
@@ -73,6 +73,14 @@ pub(super) fn has_idempotency_key(resource: &Resource) -> bool {
         Resource::Activity(_) => false,
         Resource::Service { service, action, .. } => !(&**service == "states" && action.starts_with("startExecution")),
         Resource::Lambda(_) | Resource::Other(_) => true,
+    }
+}
+
+impl TaskRequest {
+    /// Returns a hash of the input without the token, by which another execution can recognise the same request.
+    #[must_use]
+    pub fn input_hash(&self) -> u64 {
+        fnv1a(&self.input.to_string().replace(&*self.token, ""))
     }
 }
 

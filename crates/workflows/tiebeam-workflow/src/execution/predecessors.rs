@@ -75,8 +75,7 @@ impl ExecutionState {
         }
 
         let items = self.execution.as_ref()?.item_indexes(request.id);
-        let input = request.input.to_string().replace(&*request.token, "");
-        Some(TaskSite { state: request.state.to_string(), items, input_hash: fnv1a(input.as_bytes()) })
+        Some(TaskSite { state: request.state.to_string(), items, input_hash: request.input_hash() })
     }
 
     pub(crate) const fn inheritance(&self) -> &Inheritance {
@@ -126,13 +125,4 @@ impl ExecutionState {
     fn inherited_key(&self, request: &TaskRequest) -> Option<String> {
         self.inheritance().claimed(request.entry)?.key.clone()
     }
-}
-
-/// Returns the 64-bit FNV-1a hash. Journals have its values.
-fn fnv1a(bytes: &[u8]) -> u64 {
-    let mut hash: u64 = 0xcbf2_9ce4_8422_2325;
-    for byte in bytes {
-        hash = (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3);
-    }
-    hash
 }
