@@ -194,3 +194,24 @@ impl Operation {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use tiebeam_log::StateMachine;
+    use tiebeam_wire::ClusterVersion;
+
+    use super::*;
+    use crate::partition::Partition;
+
+    #[test]
+    fn retry_and_revive_are_golden_and_need_cluster_version_5() {
+        let retry = Operation::Retry { id: "i".to_owned(), at_ms: 1 };
+        let revive = Operation::Revive { id: "i".to_owned(), position: 3, at_ms: 1 };
+        for (operation, golden) in [(retry, &[7, 1, 11, 1, b'i', 2][..]), (revive, &[7, 1, 12, 1, b'i', 3, 2])] {
+            let entry = Operation::encode_all(&[operation]);
+            assert_eq!(entry, golden);
+            assert!(Partition::new().admit(&entry, ClusterVersion::V4).is_err());
+            assert_eq!(Partition::new().admit(&entry, ClusterVersion::V5), Ok(()));
+        }
+    }
+}
