@@ -11,7 +11,7 @@ use tiebeam_cluster::groups::Scope;
 use tiebeam_world::lock;
 use tokio::sync::{Semaphore, SemaphorePermit, watch};
 
-use crate::permits::{EndpointLoad, LimitAgent, LimitedEndpoints, Limits, Permits};
+use crate::permits::{ChildWaits, EndpointLoad, LimitAgent, LimitedEndpoints, Limits, Permits};
 use crate::task::TaskRunner;
 
 /// The scope of the process groups of hosts. Each workflow's name is a group.
@@ -33,6 +33,7 @@ pub struct Dispatcher(Arc<Shared>);
 struct Shared {
     cluster: Option<Cluster>,
     permits: Permits,
+    child_waits: ChildWaits,
     /// One for each partition that this node leads.
     backlogs: Mutex<Vec<Weak<Mutex<Backlogs>>>>,
     /// Whether this node stops. Its host and each instance that it runs for another node have a receiver.
@@ -98,7 +99,8 @@ impl Dispatcher {
     /// without a cluster.
     #[must_use]
     pub fn limit_agent(&self, id: &str) -> Option<ChildSpec> {
-        Some(ChildSpec::actor::<LimitAgent>(id, (self.0.cluster.clone()?, self.0.permits.clone())))
+        let args = (self.0.cluster.clone()?, self.0.permits.clone(), self.0.child_waits.clone());
+        Some(ChildSpec::actor::<LimitAgent>(id, args))
     }
 
     /// Returns a runner that passes tasks to `http` as the limits of their endpoints allow.
@@ -148,6 +150,10 @@ impl Dispatcher {
 
     pub(crate) fn permits(&self) -> &Permits {
         &self.0.permits
+    }
+
+    pub(crate) fn child_waits(&self) -> &ChildWaits {
+        &self.0.child_waits
     }
 
     pub(crate) fn cluster(&self) -> Option<&Cluster> {

@@ -5,6 +5,7 @@
 //! A node also counts the permits that it grants itself, so a new limit takes them into account.
 
 mod agent;
+mod cycles;
 mod endpoint;
 mod instance;
 mod ledger;
@@ -13,6 +14,7 @@ mod limiter;
 mod table;
 
 pub(crate) use self::agent::LimitAgent;
+pub(crate) use self::cycles::{ChildWait, ChildWaits};
 pub(crate) use self::endpoint::LimitedEndpoints;
 pub use self::endpoint::RequestContext;
 pub(crate) use self::instance::InstancePermit;

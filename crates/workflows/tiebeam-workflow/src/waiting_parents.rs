@@ -57,7 +57,8 @@ impl WaitingParents {
 
 impl WaitingParentGuard {
     /// Also frees the instance's place in the `concurrency` of its definition, which a child of that definition needs.
-    /// Other parents keep their places, so that the limit bounds the work of their children too.
+    /// Other parents keep their places, so that the limit bounds the work of their children too, unless the agent of
+    /// limits finds their definition in a cycle.
     pub(crate) fn release_permit(&self) {
         if let Some(permit) = self.0.permit.upgrade() {
             permit.release();

@@ -32,7 +32,7 @@ pub use self::call::{TypedStep, Undo};
 pub(crate) use self::code::{Code, RunFuture, replay};
 pub(crate) use self::drive::{Exit, Write, drive};
 pub(crate) use self::result::RESULT_VERSION;
-pub(crate) use self::run::{Record, Run, VersionSource};
+pub(crate) use self::run::{NodeParts, Record, Run, VersionSource};
 pub(crate) use self::shown::shown_result;
 use self::state::InputCheck;
 pub(crate) use self::state::Purpose;

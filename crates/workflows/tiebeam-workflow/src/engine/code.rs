@@ -6,7 +6,7 @@ use tokio::sync::watch;
 
 use crate::partition::{Inbox, LoadedInstance};
 use crate::registry::Registry;
-use crate::wf::{Code, Exit, Run, RunFuture, Wf, Write, drive};
+use crate::wf::{Code, Exit, NodeParts, Run, RunFuture, Wf, Write, drive};
 
 /// Runs the code until the instance ends or sleeps.
 pub(super) async fn run_code(code: &mut Code, mut inbox: watch::Receiver<Inbox>, write: Write) -> Exit {
@@ -23,6 +23,11 @@ pub(super) async fn run_code(code: &mut Code, mut inbox: watch::Receiver<Inbox>,
         exit = listen => exit,
         exit = drive(code, write) => exit,
     }
+}
+
+/// Returns the parts of a node that its runs use.
+pub(super) fn node_parts(registry: &Registry) -> NodeParts {
+    NodeParts { workflows: registry.workflows().cloned(), child_waits: registry.dispatcher().child_waits().clone() }
 }
 
 /// Returns the code of an instance, at its beginning.

@@ -14,7 +14,7 @@ use tiebeam_world::ClusterClock;
 use tokio::sync::watch;
 use tracing::Instrument as _;
 
-use super::code::{begin_code, run_code};
+use super::code::{begin_code, node_parts, run_code};
 use super::execution;
 use super::parked::{Parked, ParkedRun, Parking};
 use super::recorder::{Mismatch, Recorder};
@@ -115,7 +115,7 @@ impl InstanceArgs {
             return code;
         }
 
-        let run = Run::new(id, term, &load, registry.workflows().cloned(), waiting, clock, version);
+        let run = Run::new(id, term, &load, node_parts(&registry), waiting, clock, version);
         begin_code(&registry, &load, &Arc::new(run))
     }
 }

@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use tiebeam_actor::{Actor, Ctx, ExitReason, Handler, MessageTable, Pid};
-use tiebeam_cluster::{Cluster, Singletons};
+use tiebeam_cluster::Cluster;
 
+use super::cycles::{ChildWaits, WaitGraph};
 use super::ledger::REPORT_INTERVAL;
 use super::limiter::{LIMITER, PermitsReserved, Report};
 use super::table::Permits;
@@ -20,11 +21,13 @@ const RETRY_PAUSE: Duration = Duration::from_millis(100);
 pub(crate) struct LimitAgent(Permits);
 
 impl Actor for LimitAgent {
-    type Args = (Cluster, Permits);
+    type Args = (Cluster, Permits, ChildWaits);
 
-    async fn init((cluster, permits): Self::Args, ctx: &mut Ctx<Self>) -> Result<Self, ExitReason> {
+    async fn init((cluster, permits, child_waits): Self::Args, ctx: &mut Ctx<Self>) -> Result<Self, ExitReason> {
         let agent = ctx.pid();
-        ctx.spawn_task(report(agent, cluster.singletons(), permits.clone()));
+        let announce = child_waits.announce(cluster.clone(), ctx.addr());
+        ctx.spawn_task(announce);
+        ctx.spawn_task(report(agent, cluster, permits.clone()));
         Ok(Self(permits))
     }
 
@@ -42,7 +45,8 @@ impl Handler<PermitsReserved> for LimitAgent {
 }
 
 /// Reports after each change, one report at a time, and periodically while the node holds or wants limited permits.
-async fn report(agent: Pid, singletons: Singletons, permits: Permits) {
+async fn report(agent: Pid, cluster: Cluster, permits: Permits) {
+    let singletons = cluster.singletons();
     let limiter = singletons.actor_ref(&LIMITER);
     singletons.withdraw(&LIMITER).await;
 
@@ -61,6 +65,7 @@ async fn report(agent: Pid, singletons: Singletons, permits: Permits) {
             is_known = false;
         }
 
+        free_places_in_cycles(&cluster, &permits);
         let demands = permits.demands();
         if demands.is_empty() && !is_known {
             permits.report_due().notified().await;
@@ -75,7 +80,7 @@ async fn report(agent: Pid, singletons: Singletons, permits: Permits) {
                     tracing::warn!(
                         definition,
                         "queued workflows get no place, and parents that wait for children may hold all of them; \
-                         hint: if the definition starts itself through another one, raise its concurrency"
+                         hint: look why their children don't end, or raise the concurrency"
                     );
                 }
                 let _ = tiebeam_world::timeout(REPORT_INTERVAL, permits.report_due().notified()).await;
@@ -85,5 +90,19 @@ async fn report(agent: Pid, singletons: Singletons, permits: Permits) {
                 tiebeam_world::sleep(RETRY_PAUSE).await;
             }
         }
+    }
+}
+
+/// Frees the places of waiting parents whose descendants may need them.
+fn free_places_in_cycles(cluster: &Cluster, permits: &Permits) {
+    let definitions = permits.limited_by_waiting_parents();
+    if definitions.is_empty() {
+        return;
+    }
+
+    let graph = WaitGraph::of(cluster);
+    for definition in definitions.iter().filter(|definition| graph.is_in_cycle(definition)) {
+        tracing::debug!(definition, "definition waits for itself through others, freeing the places of its parents");
+        permits.free_waiting_parents(definition);
     }
 }

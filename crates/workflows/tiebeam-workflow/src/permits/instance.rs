@@ -1,4 +1,4 @@
-//! The permit of a running instance, which it gives up while it only waits for children of its own definition.
+//! The permit of a running instance, which it gives up while it only waits for descendants of its own definition.
 
 use std::sync::Mutex;
 use std::task::{Context, Poll};
@@ -48,14 +48,22 @@ impl InstancePermit {
         }
     }
 
-    /// Asks for a released permit again, ahead of the instances that haven't begun.
+    /// Asks for a released or freed permit again, ahead of the instances that haven't begun.
     pub(crate) fn request(&self) {
         let mut state = lock(&self.state);
-        if let State::Released(permits, subject) = &*state {
-            *state = State::Requested(permits.request(subject.clone(), Turn::Resume, ""));
-        } else if let State::Requested(permit) = &*state {
-            permit.mark_working();
-        }
+        let (permits, subject) = match &*state {
+            State::Released(permits, subject) => (permits.clone(), subject.clone()),
+            State::Requested(permit) => {
+                // This comes first, since the permit can be freed for as long as the instance counts as waiting.
+                permit.mark_working();
+                if !permit.is_freed() {
+                    return;
+                }
+                permit.origin()
+            }
+            State::Exempt => return,
+        };
+        *state = State::Requested(permits.request(subject, Turn::Resume, ""));
     }
 
     /// Lets the instance go on without the permit, unless it has it.
@@ -63,6 +71,7 @@ impl InstancePermit {
         let mut state = lock(&self.state);
         if let State::Requested(permit) = &mut *state
             && permit.is_granted()
+            && !permit.is_freed()
         {
             return;
         }

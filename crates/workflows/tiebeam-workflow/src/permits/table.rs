@@ -50,6 +50,8 @@ struct Entry {
     last_rounds: BTreeMap<String, u64>,
     /// The permits of instances that only wait for their children.
     waiting_parents: BTreeSet<Position>,
+    /// The permits that were taken from such instances, and no longer count as held.
+    freed: BTreeSet<Position>,
     /// When the stall began.
     stalled_since: Option<Instant>,
     /// When a stall was last logged.
@@ -170,6 +172,35 @@ impl Permits {
         table.entries.iter().filter_map(demand).collect()
     }
 
+    /// Returns the definitions with a `concurrency` of which parents that only wait have places.
+    pub(super) fn limited_by_waiting_parents(&self) -> Vec<String> {
+        let table = lock(&self.0.table);
+        let mut definitions = Vec::new();
+        for (subject, entry) in &table.entries {
+            if let Subject::Definition(definition) = subject
+                && !entry.waiting_parents.is_empty()
+                && table.limits.of(subject).concurrency().is_some()
+            {
+                definitions.push(definition.clone());
+            }
+        }
+        definitions
+    }
+
+    /// Takes the permits from the instances of `definition` that only wait for their children.
+    pub(super) fn free_waiting_parents(&self, definition: &str) {
+        let mut table = lock(&self.0.table);
+        let Some(entry) = table.entries.get_mut(&Subject::definition(definition)) else { return };
+
+        let is_granted = |position: &&Position| entry.waiting.iter().all(|waiting| !waiting.contains_key(*position));
+        let granted: Vec<Position> = entry.waiting_parents.iter().filter(is_granted).copied().collect();
+        for position in granted {
+            entry.waiting_parents.remove(&position);
+            entry.freed.insert(position);
+            entry.held -= 1;
+        }
+    }
+
     /// Returns the definitions whose instances have waited for `concurrency` during another
     /// [`STALL_WARNING_INTERVAL`], while only waiting parents had places here. A node doesn't know what the instances
     /// on other nodes do, so this is no proof of a deadlock.
@@ -241,7 +272,7 @@ impl Permits {
         for turn in Turn::ALL.into_iter().filter(|turn| !limit.applies_to(*turn)) {
             entry.grant(turn, held_max.saturating_sub(entry.held));
         }
-        if entry.held == 0 && entry.waiting.iter().all(BTreeMap::is_empty) {
+        if entry.held == 0 && entry.freed.is_empty() && entry.waiting.iter().all(BTreeMap::is_empty) {
             table.entries.remove(subject);
         }
 
@@ -287,9 +318,19 @@ impl Permit {
 
     /// Notes that the instance only waits for its children.
     pub(super) fn mark_waiting(&self) {
-        if let Some(entry) = lock(&self.permits.0.table).entries.get_mut(&self.subject) {
+        let mut table = lock(&self.permits.0.table);
+        if let Some(entry) = table.entries.get_mut(&self.subject)
+            && !entry.freed.contains(&self.position)
+        {
             entry.waiting_parents.insert(self.position);
+            // The agent looks whether the definition is in a cycle.
+            self.permits.update(&mut table, &self.subject);
         }
+    }
+
+    /// Returns whether the permit was taken from its instance while that waited for its children.
+    pub(super) fn is_freed(&self) -> bool {
+        lock(&self.permits.0.table).entries.get(&self.subject).is_some_and(|entry| entry.freed.contains(&self.position))
     }
 
     /// Notes that the instance works again.
@@ -311,7 +352,9 @@ impl Drop for Permit {
         let mut table = lock(&self.permits.0.table);
         let Some(entry) = table.entries.get_mut(&self.subject) else { return };
         entry.waiting_parents.remove(&self.position);
-        if entry.waiting[self.turn as usize].remove(&self.position).is_none() {
+        let was_freed = entry.freed.remove(&self.position);
+        let was_waiting = entry.waiting[self.turn as usize].remove(&self.position).is_some();
+        if !was_waiting && !was_freed {
             entry.held -= 1;
         } else if !matches!(self.subject, Subject::Definition(_)) {
             table.unsent_requests += 1;

@@ -20,6 +20,7 @@ use crate::event::{Event, RecordedEvent, StepId, effective};
 use crate::inheritance::Inheritance;
 use crate::limits::{RESULT_BYTES_MAX, truncate_error};
 use crate::partition::{Inbox, LoadedInstance};
+use crate::permits::{ChildWait, ChildWaits};
 use crate::retry::{Retry, StepError, WorkflowError};
 use crate::timer::{InstanceClock, time_between};
 use crate::waiting_parents::WaitingParents;
@@ -43,6 +44,14 @@ pub(crate) struct Record {
     pub(crate) sleep: Option<Sleep>,
 }
 
+/// The parts of its node that a run uses. The default is that of a run that only replays.
+#[derive(Default)]
+pub(crate) struct NodeParts {
+    /// The client that starts other workflows, if the node has one.
+    pub(crate) workflows: Option<Workflows>,
+    pub(crate) child_waits: ChildWaits,
+}
+
 /// One run of one instance, shared between its code and its driver.
 pub(crate) struct Run {
     id: String,
@@ -59,7 +68,7 @@ pub(crate) struct Run {
     inherited_keys: BTreeMap<StepId, String>,
     pub(super) clock: InstanceClock,
     pub(super) version: VersionSource,
-    workflows: Option<Workflows>,
+    pub(super) node: NodeParts,
     waiting: Mutex<WaitingParents>,
     state: Mutex<State>,
 }
@@ -74,13 +83,16 @@ impl Drop for AttemptGuard<'_> {
 }
 
 /// Marks the code as waiting for a child workflow until it is dropped.
-pub(super) struct WaitingForChild<'a>(&'a Run);
+pub(super) struct WaitingForChild<'a> {
+    run: &'a Run,
+    _wait: Option<ChildWait>,
+}
 
 impl Drop for WaitingForChild<'_> {
     fn drop(&mut self) {
-        let mut state = self.0.state();
+        let mut state = self.run.state();
         state.awaited_children -= 1;
-        self.0.update_waiting(&mut state);
+        self.run.update_waiting(&mut state);
     }
 }
 
@@ -104,7 +116,7 @@ impl Run {
         id: String,
         term: u64,
         load: &LoadedInstance,
-        workflows: Option<Workflows>,
+        node: NodeParts,
         waiting: WaitingParents,
         clock: ClusterClock,
         version: VersionSource,
@@ -135,7 +147,7 @@ impl Run {
             inherited_keys: inherited_keys(load.journal.events()),
             clock,
             version,
-            workflows,
+            node,
             waiting: Mutex::new(waiting),
             state: Mutex::new(state),
         }
@@ -159,7 +171,7 @@ impl Run {
             inherited_keys: BTreeMap::new(),
             clock: InstanceClock::new(ClusterClock::default(), 0),
             version: Arc::new(|| ClusterVersion::NEWEST),
-            workflows: None,
+            node: NodeParts::default(),
             waiting: Mutex::default(),
             state: Mutex::new(state),
         }
@@ -167,7 +179,7 @@ impl Run {
 
     /// Returns the client that starts other workflows, if this node has one.
     pub(super) const fn workflows(&self) -> Option<&Workflows> {
-        self.workflows.as_ref()
+        self.node.workflows.as_ref()
     }
 
     /// Prepares a run that has slept to continue.
@@ -182,7 +194,7 @@ impl Run {
         state.awaited_children += 1;
         state.is_recursive |= definition == self.definition;
         self.update_waiting(&mut state);
-        WaitingForChild(self)
+        WaitingForChild { run: self, _wait: self.node.child_waits.begin(&self.definition, definition) }
     }
 
     /// Counts the instance as a waiting parent while all its attempts in progress are those of children.

@@ -168,6 +168,55 @@ async fn workflows_that_start_themselves_end_within_a_limit_of_1() {
     assert_eq!(overlaps.map(|overlap| *overlap.peak.lock().unwrap()), [1, 1, 1]);
 }
 
+/// One cycle has definitions on the core, and the other code on two edges. Fails if waiting parents keep their
+/// places, or go on without one afterwards.
+#[tokio::test]
+async fn workflows_that_start_themselves_through_others_end_within_a_limit_of_1() {
+    let overlaps: [Arc<Overlap>; 2] = Default::default();
+    let overlap = Arc::clone(&overlaps[0]);
+    let ping = WorkflowApp::new("ping", move |_, wf: Wf, input: Bytes| {
+        let overlap = Arc::clone(&overlap);
+        async move {
+            if input.is_empty() {
+                wf.child("pong", ChildWorkflow::registered("pong", "")).await?;
+            }
+            let work = async |_| {
+                overlap.work().await;
+                Ok(Bytes::new())
+            };
+            wf.run("work", Retry::default(), work).await
+        }
+    });
+    let pong = WorkflowApp::new("pong", |_, wf: Wf, _| async move {
+        wf.child("ping", ChildWorkflow::registered("ping", "leaf")).await
+    });
+    let mut cluster = WorkflowCluster::start(1, 2).await;
+    cluster.start_with_code("edge-1", vec![ping]).await;
+    cluster.start_with_code("edge-2", vec![pong]).await;
+
+    let child = |name: &str, next: &str| {
+        json!({ "Type": "Task", "Resource": "arn:aws:states:::states:startExecution.sync:2", "Next": next,
+            "Parameters": { "StateMachineArn": name, "Input": { "leaf": true } } })
+    };
+    let folder = json!({ "StartAt": "Depth", "States": {
+        "Depth": { "Type": "Choice", "Default": "Open", "Choices": [{ "Variable": "$.leaf", "IsPresent": true, "Next": "Work" }] },
+        "Open": child("entry", "Work"),
+        "Work": { "Type": "Task", "Resource": format!("http://127.0.0.1:{}/", serve(&overlaps[1], 8)),
+            "Parameters": {}, "End": true } } });
+    let entry =
+        json!({ "StartAt": "Open", "States": { "Open": child("folder", "End"), "End": { "Type": "Succeed" } } });
+    cluster.workflows().deploy("folder", &folder.to_string()).await.unwrap();
+    cluster.workflows().deploy("entry", &entry.to_string()).await.unwrap();
+
+    cluster.set("workflows/limits", json!({ "concurrency": 1 })).await;
+    for n in 0..4 {
+        cluster.workflows().start_deployed(&format!("folder-{n}"), "folder", None, "{}").await.unwrap();
+    }
+    cluster.start_instances("ping", 4).await;
+    assert_eq!(cluster.finished().await.completed, 24);
+    assert_eq!(overlaps.map(|overlap| *overlap.peak.lock().unwrap()), [1, 1]);
+}
+
 #[tokio::test]
 async fn limit_of_a_parent_bounds_its_children_of_another_workflow() {
     let overlap = Arc::<Overlap>::default();

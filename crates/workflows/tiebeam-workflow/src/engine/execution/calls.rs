@@ -18,7 +18,7 @@ use crate::binding::Dispatched;
 use crate::child;
 use crate::event::Event;
 use crate::execution::{Attempts, ExecutionState};
-use crate::permits::RequestContext;
+use crate::permits::{ChildWait, RequestContext};
 use crate::task::{TaskCall, TaskError, activity_name, is_file_task, signal_name};
 
 type Work = BoxFuture<'static, Result<Dispatched, TaskError>>;
@@ -29,6 +29,7 @@ pub(super) struct RunningTask {
     pub(super) context: Arc<RequestContext>,
     /// The workflow that the task waits for.
     child: Option<String>,
+    _child_wait: Option<ChildWait>,
 }
 
 impl Runner {
@@ -125,6 +126,8 @@ impl Runner {
         let id = request.id;
         let child = self.child(request);
         let waits_for = child.as_ref().and_then(|child| child.as_ref().ok()).filter(|child| child.is_awaited());
+        let child_waits = self.registry.dispatcher().child_waits();
+        let child_wait = waits_for.and_then(|child| child_waits.begin(&self.definition, child.definition()));
         let waits_for = waits_for.map(|child| child.id.clone());
 
         let work = match child {
@@ -142,6 +145,7 @@ impl Runner {
             _guard: tiebeam_world::spawn("workflow.task", task.in_current_span()).into_guard(),
             context,
             child: waits_for,
+            _child_wait: child_wait,
         }
     }
 

@@ -46,6 +46,9 @@ impl Actor for CodeHost {
             }
         }
 
+        // An edge has no agent of limits that would announce these.
+        ctx.spawn_task(registry.dispatcher().child_waits().clone().announce(cluster.clone(), addr.clone()));
+
         ctx.spawn_task(async move {
             // The sender lives as long as the registry.
             let _ = stopping.wait_for(|is_stopping| *is_stopping).await;

@@ -13,7 +13,7 @@ use tracing::Instrument as _;
 use super::message::{InboxChanged, Progress, RunInstance, WriteRecord};
 use super::relay::Relay;
 use crate::continuation::FIRST_RUN;
-use crate::engine::code::{begin_code, run_code};
+use crate::engine::code::{begin_code, node_parts, run_code};
 use crate::engine::parked::{Parked, Parking};
 use crate::partition::{AwaitedTasks, Inbox, LoadedInstance};
 use crate::proposer::OutcomeUnknown;
@@ -75,7 +75,6 @@ impl Actor for HostedInstance {
         let work = async move {
             let parents_changed = Arc::new(Notify::new());
             let parents = WaitingParents::new(Arc::clone(&parents_changed));
-            let workflows = registry.workflows().cloned();
             let clock = cluster.clock();
             let version = Arc::new(move || cluster.version());
             clock.wait_while_pending().await;
@@ -84,7 +83,7 @@ impl Actor for HostedInstance {
                 code.run().wake(load.inbox, parents.clone());
                 code
             } else {
-                let run = Run::new(id, term, &load, workflows, parents.clone(), clock.clone(), version);
+                let run = Run::new(id, term, &load, node_parts(&registry), parents.clone(), clock.clone(), version);
                 begin_code(&registry, &load, &Arc::new(run))
             };
 
