@@ -22,8 +22,12 @@ const UNATTENDED: ProblemType = ProblemType::warning("activity_unattended", "act
 const WITHOUT_CODE: ProblemType = ProblemType::critical("workflows_without_code", "definition", Area::Workflows);
 /// Queued instances have waited for their `concurrency` limit for 100 s, and none of them has started.
 const WITHOUT_PLACE: ProblemType = ProblemType::warning("workflows_without_place", "definition", Area::Workflows);
+/// Running instances of a Rust workflow have taken steps for the entries of a `HashMap` or a `HashSet`, so they may
+/// repeat some entries and skip others. An instance is found when its code next runs.
+const HASH_ORDER: ProblemType = ProblemType::critical("workflows_in_hash_order", "definition", Area::Workflows);
 
-pub(crate) const TYPES: &[ProblemType] = &[FAILED, COMPENSATION_FAILING, UNATTENDED, WITHOUT_CODE, WITHOUT_PLACE];
+pub(crate) const TYPES: &[ProblemType] =
+    &[FAILED, COMPENSATION_FAILING, UNATTENDED, WITHOUT_CODE, WITHOUT_PLACE, HASH_ORDER];
 
 /// How long the tasks of an activity may wait while no worker takes any, in milliseconds.
 const UNATTENDED_MS_MAX: i64 = 60_000;
@@ -32,14 +36,17 @@ const UNATTENDED_MS_MAX: i64 = 60_000;
 pub(crate) fn of_partitions(partitions: &[Group<Partition>], now_ms: i64) -> Vec<ClusterProblem> {
     let mut dead_letters = BTreeMap::<String, DeadLetters>::new();
     let mut compensations = BTreeMap::new();
+    let mut in_hash_order = BTreeMap::new();
     for group in partitions {
         for (name, letters) in group.read(Partition::dead_letters) {
             dead_letters.entry(name).or_default().merge(letters);
         }
         compensations.extend(group.read(|partition| partition.failing_compensations(now_ms)));
+        in_hash_order.extend(group.read(Partition::instances_in_hash_order));
     }
     let mut problems: Vec<_> = dead_letters.iter().map(|(name, letters)| failed(name, letters)).collect();
     problems.extend(compensations.iter().map(|(name, failing)| compensation_failing(name, failing)));
+    problems.extend(in_hash_order.iter().map(|(name, id)| hash_order(name, id)));
     problems.extend(task_backlogs(partitions).iter().filter_map(|(name, tasks)| unattended(name, tasks, now_ms)));
     problems
 }
@@ -114,6 +121,13 @@ fn compensation_failing(name: &str, failing: &FailingCompensation) -> ClusterPro
          --status compensating"
     );
     COMPENSATION_FAILING.of(name, what, remedy).because(format!("{}: {}", failing.id, failing.error))
+}
+
+fn hash_order(name: &str, id: &str) -> ClusterProblem {
+    let what = format!("instances of {name} take steps in the order of a hash map, and may repeat or skip entries");
+    let remedy = "sort the entries in the code; cancel the instances with the attribute tiebeam.hash-order, and check \
+                  their effects";
+    HASH_ORDER.of(name, what, remedy).because(format!("{id} is one of them"))
 }
 
 fn unattended(activity: &str, tasks: &TaskBacklog, now_ms: i64) -> Option<ClusterProblem> {

@@ -122,6 +122,10 @@ impl Registry {
         self.checks_replays.get_or_insert(true);
     }
 
+    pub(crate) fn declines_replay_checks(&self) -> bool {
+        self.checks_replays == Some(false)
+    }
+
     pub(crate) fn checks_replays(&self) -> bool {
         self.checks_replays == Some(true)
     }

@@ -26,6 +26,9 @@ pub(crate) const LARGE: &str = "large";
 /// The attribute that counts the rows of CSV files whose items lack data, because it was in columns without a header.
 pub(crate) const TRUNCATED_ROWS_ATTRIBUTE: &str = "tiebeam.truncated-rows";
 
+/// The attribute of an instance whose code has taken steps in the order of a hash map. Its value is `true`.
+pub(crate) const HASH_ORDER_ATTRIBUTE: &str = "tiebeam.hash-order";
+
 /// The attribute that has the token of an instance's last redrive.
 pub(crate) const REDRIVE_ATTRIBUTE: &str = "tiebeam.redrive";
 

@@ -1,101 +1,141 @@
-//! Marks the steps that capture the entry of a `for` loop, so that a test kit can refuse loops in hash order.
+//! Marks the steps that use the entry of a `for` loop, so that a node can stop loops in hash order.
 //!
 //! A replay can't look into a closure, so only the source tells such a loop from one that sorts first. The source in
 //! turn lacks the type of the collection, which the mark therefore passes on. Whatever is in doubt stays unmarked,
-//! because a kit must accept all correct code.
+//! because a node must run all correct code.
 
-use std::collections::BTreeSet;
+mod source;
+mod steps;
+mod variables;
+
+use std::collections::{BTreeMap, BTreeSet};
 
 use proc_macro2::{Span, TokenStream, TokenTree};
 use quote::{ToTokens, format_ident};
-use syn::visit::{self, Visit};
-use syn::{Block, Expr, ExprLit, ExprPath, FnArg, Ident, ItemFn, Lit, LitStr, Pat, PatIdent, Stmt, parse_quote};
+use syn::visit::Visit;
+use syn::{Block, Expr, ExprForLoop, FnArg, Ident, ItemFn, Local, Pat, PatIdent, Stmt, parse_quote};
 
-/// The methods that yield entries in the order of their receiver.
-const ORDER_PRESERVING: [&str; 13] = [
-    "clone",
-    "cloned",
-    "copied",
-    "drain",
-    "filter",
-    "into_iter",
-    "into_keys",
-    "into_values",
-    "iter",
-    "iter_mut",
-    "keys",
-    "values",
-    "values_mut",
-];
-
-/// The methods of `Wf` that begin a step without a fingerprint.
-const STEP_METHODS: [&str; 3] = ["call", "run", "step"];
+use self::source::{collected, collection, entry_variables};
+use self::steps::awaited_step;
+use self::variables::{Variables, bound_by, uses, variable};
 
 /// Returns the function with its marks, or `None` if it needs none.
 pub(super) fn marked(item: TokenStream) -> Option<TokenStream> {
     let mut function: ItemFn = syn::parse2(item).ok()?;
     let FnArg::Typed(first) = function.sig.inputs.first()? else { return None };
     let Pat::Ident(PatIdent { ident: wf, .. }) = &*first.pat else { return None };
-    if Variables::of(|found| found.visit_block(&function.block)).bound.contains(wf) {
+    let rebound = Variables::of(|found| found.visit_item_fn(&function)).rebound;
+    if rebound.contains(wf) {
         return None;
     }
-    let mut marker = Marker { wf: wf.clone(), counters: Vec::new() };
+
+    let mut marker = Marker { wf: wf.clone(), rebound, copies: BTreeMap::new(), loops: 0, counters: Vec::new() };
     marker.mark_loops(&mut function.block);
     (!marker.counters.is_empty()).then(|| function.into_token_stream())
 }
 
 struct Marker {
     wf: Ident,
+    /// The names that stand for several variables of the function.
+    rebound: BTreeSet<Ident>,
+    /// For each variable with the collected entries of another one, the variable that has the other one's type name.
+    copies: BTreeMap<Ident, Ident>,
+    /// The number of loops and copies so far, which makes the names of their variables distinct.
+    loops: usize,
     /// For each marked step, the variable that counts the entries for which its loop has reached it.
     counters: Vec<Ident>,
+}
+
+/// The variables that describe one loop at run time.
+struct LoopVariables {
+    type_names: Ident,
+    length_min: Ident,
+}
+
+/// Says for which entries a loop reaches a statement.
+#[derive(Clone, Copy)]
+enum Reach {
+    EachEntry,
+    SomeEntries,
 }
 
 impl Marker {
     fn mark_loops(&mut self, block: &mut Block) {
         for mut statement in std::mem::take(&mut block.stmts) {
-            if !has_attribute(&statement)
-                && let Stmt::Expr(expression, _) = &mut statement
-            {
-                block.stmts.extend(self.mark_loop(expression));
-                for inner in inner_blocks(expression) {
-                    self.mark_loops(inner);
+            match &mut statement {
+                marked if has_attribute(marked) => {}
+                Stmt::Local(local) => block.stmts.extend(self.mark_copy(local)),
+                Stmt::Expr(expression, _) => {
+                    if let Expr::ForLoop(for_loop) = expression {
+                        block.stmts.extend(self.mark_loop(for_loop));
+                    }
+                    for inner in inner_blocks(expression) {
+                        self.mark_loops(inner);
+                    }
                 }
+                _ => {}
             }
             block.stmts.push(statement);
         }
     }
 
+    /// Returns the declaration that must precede `local`, if that collects entries and can't be sorted afterwards.
+    fn mark_copy(&mut self, local: &Local) -> Option<Stmt> {
+        let pattern = if let Pat::Type(typed) = &local.pat { &*typed.pat } else { &local.pat };
+        let Pat::Ident(PatIdent { ident: copy, mutability: None, .. }) = pattern else { return None };
+        let original = collected(&local.init.as_ref()?.expr).filter(|_| !self.rebound.contains(copy))?;
+
+        self.loops += 1;
+        let type_name = self.hidden_variable("_type_name");
+        self.copies.insert(copy.clone(), type_name.clone());
+        Some(parse_quote!(let #type_name = ::core::any::type_name_of_val(&#original);))
+    }
+
     /// Marks the steps of a `for` loop, and returns the declarations that must precede it.
-    fn mark_loop(&mut self, expression: &mut Expr) -> Vec<Stmt> {
-        let Expr::ForLoop(for_loop) = expression else { return Vec::new() };
-        let Some(collection) = collection(&for_loop.expr) else { return Vec::new() };
+    fn mark_loop(&mut self, for_loop: &mut ExprForLoop) -> Vec<Stmt> {
+        let Some(collection) = collection(&for_loop.expr).cloned() else { return Vec::new() };
+        self.loops += 1;
+        let variables = LoopVariables {
+            type_names: self.hidden_variable("type_names"),
+            length_min: self.hidden_variable("length_min"),
+        };
+
         let first = self.counters.len();
-        let type_name = format_ident!("type_name_{}", first, span = Span::mixed_site());
-        let entry = Variables::of(|found| found.visit_pat(&for_loop.pat)).bound;
-        self.mark_steps(&mut for_loop.body, entry, &type_name);
+        let entry = entry_variables(&for_loop.pat, &for_loop.expr);
+        self.mark_steps(&mut for_loop.body, entry, &variables, Reach::EachEntry);
         let counters = &self.counters[first..];
         if counters.is_empty() {
             return Vec::new();
         }
+
+        let LoopVariables { type_names, length_min } = variables;
+        let wf = &self.wf;
+        let entries = &for_loop.expr;
+        *for_loop.expr = parse_quote!(#wf.measure_loop(#entries, &mut #length_min));
+
+        let original = variable(&collection).and_then(|copy| self.copies.get(copy)).into_iter();
         parse_quote! {
-            let #type_name = ::core::any::type_name_of_val(&#collection);
+            let #type_names = [#(#original,)* ::core::any::type_name_of_val(&#collection)];
+            let mut #length_min = 0_usize;
             #(let mut #counters = 0_usize;)*
         }
     }
 
-    /// Marks the steps that run at most once for each entry, and capture one of the variables in `entry`.
-    fn mark_steps(&mut self, block: &mut Block, mut entry: BTreeSet<Ident>, type_name: &Ident) {
+    /// Marks the steps that run at most once for each entry, and use one of the variables in `entry`.
+    fn mark_steps(&mut self, block: &mut Block, mut entry: BTreeSet<Ident>, of: &LoopVariables, mut reach: Reach) {
         for mut statement in std::mem::take(&mut block.stmts) {
-            if let Some(step) = self.capturing_step(&statement, &entry) {
-                let wf = &self.wf;
-                let counter = format_ident!("entries_{}", self.counters.len(), span = Span::mixed_site());
-                block.stmts.push(parse_quote!(#wf.check_loop_order(#step, #type_name, &mut #counter);));
-                self.counters.push(counter);
+            if !has_attribute(&statement)
+                && let Some(step) = awaited_step(&statement, &self.wf, &entry)
+            {
+                block.stmts.push(self.mark_step(&step, of, reach));
+            }
+            if Variables::of(|found| found.visit_stmt(&statement)).has_continue {
+                reach = Reach::SomeEntries;
             }
 
             match &mut statement {
                 Stmt::Local(local) => {
-                    let bound = Variables::of(|found| found.visit_pat(&local.pat)).bound;
+                    let bound = bound_by(&local.pat);
                     let is_derived = local.init.as_ref().is_some_and(|init| uses(&init.expr, &entry));
                     // Of a tuple, only a part may come from the entry.
                     entry = if is_derived && bound.len() == 1 { &entry | &bound } else { &entry - &bound };
@@ -103,7 +143,7 @@ impl Marker {
                 Stmt::Expr(branching @ (Expr::If(_) | Expr::Match(_) | Expr::Block(_)), _) => {
                     let hidden = Variables::of(|found| found.visit_expr(branching)).bound;
                     for branch in inner_blocks(branching) {
-                        self.mark_steps(branch, &entry - &hidden, type_name);
+                        self.mark_steps(branch, &entry - &hidden, of, Reach::SomeEntries);
                     }
                 }
                 _ => {}
@@ -113,91 +153,23 @@ impl Marker {
         }
     }
 
-    /// Returns the name of the step that `statement` awaits, if that name is fixed and the step captures the entry.
-    fn capturing_step(&self, statement: &Stmt, entry: &BTreeSet<Ident>) -> Option<LitStr> {
-        let mut expression = match statement {
-            _ if has_attribute(statement) => return None,
-            Stmt::Local(local) => &*local.init.as_ref()?.expr,
-            Stmt::Expr(expression, _) => expression,
-            _ => return None,
+    /// Returns the statement that must precede a step.
+    fn mark_step(&mut self, name: &Expr, of: &LoopVariables, reach: Reach) -> Stmt {
+        let counter = format_ident!("entries_{}", self.counters.len(), span = Span::mixed_site());
+        self.counters.push(counter.clone());
+
+        let wf = &self.wf;
+        let LoopVariables { type_names, length_min } = of;
+        let entries_min: Expr = match reach {
+            Reach::EachEntry => parse_quote!(#length_min),
+            Reach::SomeEntries => parse_quote!(0),
         };
-
-        let mut is_awaited = false;
-        let mut captures = false;
-        loop {
-            match expression {
-                Expr::Try(tried) => expression = &tried.expr,
-                Expr::Await(awaited) if !is_awaited => {
-                    is_awaited = true;
-                    expression = &awaited.base;
-                }
-                Expr::MethodCall(call) => {
-                    let is_step = is_awaited && STEP_METHODS.iter().any(|method| call.method == method);
-                    captures |= is_step && call.args.last().is_some_and(|work| uses(work, entry));
-                    if variable(&call.receiver) == Some(&self.wf) {
-                        let Expr::Lit(ExprLit { lit: Lit::Str(name), .. }) = call.args.first()? else { return None };
-                        return (is_step && captures).then(|| name.clone());
-                    }
-                    expression = &call.receiver;
-                }
-                _ => return None,
-            }
-        }
-    }
-}
-
-/// The variables in a piece of code. Those within macros don't count, since they may only be logged.
-#[derive(Default)]
-struct Variables {
-    bound: BTreeSet<Ident>,
-    used: BTreeSet<Ident>,
-}
-
-impl Variables {
-    fn of(visit: impl FnOnce(&mut Self)) -> Self {
-        let mut found = Self::default();
-        visit(&mut found);
-        found
-    }
-}
-
-impl<'ast> Visit<'ast> for Variables {
-    fn visit_pat_ident(&mut self, pattern: &'ast PatIdent) {
-        self.bound.insert(pattern.ident.clone());
-        visit::visit_pat_ident(self, pattern);
+        parse_quote!(#wf.check_loop_order(#name, &#type_names, #entries_min, &mut #counter);)
     }
 
-    fn visit_expr_path(&mut self, path: &'ast ExprPath) {
-        self.used.extend(path.path.get_ident().cloned());
+    fn hidden_variable(&self, name: &str) -> Ident {
+        format_ident!("{}_{}", name, self.loops, span = Span::mixed_site())
     }
-}
-
-fn uses(expression: &Expr, variables: &BTreeSet<Ident>) -> bool {
-    let Variables { bound, used } = Variables::of(|found| found.visit_expr(expression));
-    used.difference(&bound).any(|free| variables.contains(free))
-}
-
-/// Returns the variable or field in whose order `iterated` yields its entries.
-fn collection(iterated: &Expr) -> Option<&Expr> {
-    match iterated {
-        Expr::Reference(reference) => collection(&reference.expr),
-        Expr::MethodCall(call) if ORDER_PRESERVING.iter().any(|method| call.method == method) => {
-            collection(&call.receiver)
-        }
-        place => is_place(place).then_some(place),
-    }
-}
-
-fn is_place(expression: &Expr) -> bool {
-    match expression {
-        Expr::Field(field) => is_place(&field.base),
-        other => variable(other).is_some(),
-    }
-}
-
-fn variable(expression: &Expr) -> Option<&Ident> {
-    let Expr::Path(path) = expression else { return None };
-    path.path.get_ident()
 }
 
 /// Returns the body of a loop, or the branches of a choice.
@@ -246,6 +218,10 @@ mod tests {
             "for name in wages.keys() { PAY }",
             "for name in input.wages.keys().filter(is_due) { PAY }",
             "loop { for (name, cents) in &wages { if *cents > 0 { PAY } } }",
+            "for (position, name) in wages.keys().enumerate() { PAY }",
+            "for name in wages.iter().map(|(name, _)| name).skip(1) { PAY }",
+            r#"for name in names { total += wf.call_with("pay", name, pay).await?; }"#,
+            "for name in names { receipts.push(wf.call_child(&TRANSFER, name).await?); }",
             "for entry in wages { let name = entry.0.clone(); PAY }",
             r#"for name in names { let paid = wf.step("pay").retry(twice).run(|_| pay(name)).await.is_ok(); }"#,
         ] {
@@ -259,6 +235,7 @@ mod tests {
             "for name in wages.keys().sorted() { PAY }",
             "for name in BTreeSet::from_iter(names) { PAY }",
             "for _ in &wages { PAY }",
+            "for name in wages.keys().map(|_| 1) { PAY }",
             "for (name, _) in wages.iter().enumerate() { PAY }",
             "for name in names { let name = next(); PAY }",
             "for name in names { if let Some(name) = next() { PAY } }",

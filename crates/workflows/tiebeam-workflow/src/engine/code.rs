@@ -27,7 +27,11 @@ pub(super) async fn run_code(code: &mut Code, mut inbox: watch::Receiver<Inbox>,
 
 /// Returns the parts of a node that its runs use.
 pub(super) fn node_parts(registry: &Registry) -> NodeParts {
-    NodeParts { workflows: registry.workflows().cloned(), child_waits: registry.dispatcher().child_waits().clone() }
+    NodeParts {
+        workflows: registry.workflows().cloned(),
+        child_waits: registry.dispatcher().child_waits().clone(),
+        allows_hash_order: registry.declines_replay_checks(),
+    }
 }
 
 /// Returns the code of an instance, at its beginning.

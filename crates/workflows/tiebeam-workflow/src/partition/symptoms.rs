@@ -9,6 +9,7 @@ use super::{Partition, rows};
 use crate::compensation;
 use crate::event::Event;
 use crate::query::{InstanceDetails, Status};
+use crate::search::{HASH_ORDER_ATTRIBUTE, Search};
 
 /// The number of a definition's compensating instances that are examined, beside those in memory.
 const SAMPLE_MAX: usize = 16;
@@ -101,6 +102,15 @@ impl Partition {
             }
         }
         found
+    }
+
+    /// Returns the id of a running instance of each workflow that has taken steps in the order of a hash map.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn instances_in_hash_order(&self) -> BTreeMap<String, String> {
+        let search = Search::default().attribute(HASH_ORDER_ATTRIBUTE, "true").status(Status::Running);
+        let (found, _) = self.search(&search);
+        found.into_iter().map(|found| (found.details.view.definition, found.details.view.id)).collect()
     }
 
     /// Returns the tasks that wait for a worker, for each activity that has any.

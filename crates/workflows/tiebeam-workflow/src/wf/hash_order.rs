@@ -1,30 +1,75 @@
-//! Refuses, in a test, a step that takes the entries of a `HashMap` or a `HashSet` in their own order.
+//! Stops code that takes steps for the entries of a `HashMap` or a `HashSet` in their own order.
 //!
-//! That order differs in each replay, and without fingerprints no replay notices it. The attribute `workflow` finds the
-//! steps that capture the entry of a loop, and this file decides by the type of the collection.
+//! That order differs in each replay, so a step would get the recorded result of another entry. The attribute
+//! `workflow` finds the steps that use the entry of a loop, and this file decides by the type of the collection.
+//!
+//! An instance that has recorded such a step already goes on, because corrected code wouldn't fit its journal either.
+//! It gets [`HASH_ORDER_ATTRIBUTE`], by which the cluster reports it.
 
 use std::any::type_name;
 use std::collections::{HashMap, HashSet};
 
 use super::{Purpose, Wf};
+use crate::search::{Attributes, HASH_ORDER_ATTRIBUTE};
 
 impl Wf {
-    /// Notes that a loop over a collection of the type `collection` has reached `step` with one more of its `entries`.
+    /// Begins a loop over `entries`, and sets `length_min` to the number of entries that it is known to have.
     #[doc(hidden)]
-    pub fn check_loop_order(&self, step: &str, collection: &str, entries: &mut usize) {
+    pub fn measure_loop<I: IntoIterator>(&self, entries: I, length_min: &mut usize) -> I::IntoIter {
+        let entries = entries.into_iter();
+        *length_min = entries.size_hint().0;
+        entries
+    }
+
+    /// Notes that a loop has reached `step` with one more of its `entries`, of which at least `entries_min` will.
+    ///
+    /// `types` names the type of the collection, followed by those of the copies through which the loop reads it.
+    #[doc(hidden)]
+    pub fn check_loop_order(&self, step: &str, types: &[&str], entries_min: usize, entries: &mut usize) {
         *entries += 1;
-        // A loop that picks a single entry has no order.
-        if *entries != 2 {
+        // A loop that picks a single entry has no order, so a step that some entries skip is known by its second one.
+        let deciding_entry = if entries_min > 1 { 1 } else { 2 };
+        if *entries != deciding_entry || !is_in_random_order(types) || self.run.node.allows_hash_order {
             return;
         }
+
+        let is_recorded = self.run.is_next_recorded(step);
         let mut state = self.run.state();
-        if state.purpose == Purpose::Test && has_random_order(collection) {
-            state.halt(format!(
+        if state.is_in_hash_order {
+            return;
+        }
+        if !is_recorded || state.purpose == Purpose::Test {
+            return state.halt(format!(
                 "step {step} runs for each entry of a HashMap or HashSet, whose order differs in each replay; hint: \
                  use a BTreeMap or BTreeSet, or sort the entries first"
             ));
         }
+
+        state.is_in_hash_order = true;
+        drop(state);
+        self.report_hash_order(step);
     }
+
+    /// Sets the attribute beside the code, since a further step wouldn't fit the journal.
+    fn report_hash_order(&self, step: &str) {
+        let Some(workflows) = self.run.workflows().cloned() else { return };
+        let instance = self.id().to_owned();
+        tracing::warn!(instance, step, "workflow has taken steps in hash order, and may repeat or skip entries");
+
+        tiebeam_world::spawn("workflow.hash-order", async move {
+            let attributes = Attributes::from([(HASH_ORDER_ATTRIBUTE.to_owned(), true.to_string())]);
+            if let Err(error) = workflows.set_attributes(&instance, attributes).await {
+                tracing::debug!(instance, %error, "steps in hash order not reported; the next run tries again");
+            }
+        });
+    }
+}
+
+/// Only a vector keeps the order of the entries that it was collected from.
+fn is_in_random_order(types: &[&str]) -> bool {
+    let [collection, copies @ ..] = types else { return false };
+    let vector = outline(type_name::<Vec<()>>());
+    has_random_order(collection) && copies.iter().all(|copy| outline(copy) == vector)
 }
 
 /// Another hasher than the default may have a fixed order. It shows as a further argument in the name of the type.

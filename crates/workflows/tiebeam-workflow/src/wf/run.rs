@@ -50,6 +50,8 @@ pub(crate) struct NodeParts {
     /// The client that starts other workflows, if the node has one.
     pub(crate) workflows: Option<Workflows>,
     pub(crate) child_waits: ChildWaits,
+    /// Whether a test has turned off the check for steps in hash order.
+    pub(crate) allows_hash_order: bool,
 }
 
 /// One run of one instance, shared between its code and its driver.

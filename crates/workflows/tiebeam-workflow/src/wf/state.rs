@@ -33,7 +33,7 @@ pub(crate) enum Purpose {
     Work,
     /// The code is compared with a journal, so no step or wait may begin.
     Check,
-    /// As `Check`, in a test kit, which also refuses steps in hash order.
+    /// As `Check`, in a test kit, which also refuses recorded steps in hash order.
     Test,
 }
 
@@ -107,6 +107,8 @@ pub(super) struct State {
     pub(super) waiting_guard: Option<waiting_parents::WaitingParentGuard>,
     /// Whether this run has started its own workflow as a child.
     pub(super) is_recursive: bool,
+    /// Whether the journal has steps that were taken in the order of a hash map.
+    pub(super) is_in_hash_order: bool,
 }
 
 /// A step that was started, in this run or before.

@@ -1,0 +1,56 @@
+//! Finds the variables that a piece of code binds and uses.
+
+use std::collections::BTreeSet;
+
+use syn::visit::{self, Visit};
+use syn::{Expr, ExprContinue, ExprPath, Ident, Pat, PatIdent};
+
+/// The variables in a piece of code. Those within macros don't count, since they may only be logged.
+#[derive(Default)]
+pub(super) struct Variables {
+    pub(super) bound: BTreeSet<Ident>,
+    /// The names that are bound more than once.
+    pub(super) rebound: BTreeSet<Ident>,
+    used: BTreeSet<Ident>,
+    /// Whether the code may skip the rest of a loop's body.
+    pub(super) has_continue: bool,
+}
+
+impl Variables {
+    pub(super) fn of(visit: impl FnOnce(&mut Self)) -> Self {
+        let mut found = Self::default();
+        visit(&mut found);
+        found
+    }
+}
+
+impl<'ast> Visit<'ast> for Variables {
+    fn visit_pat_ident(&mut self, pattern: &'ast PatIdent) {
+        self.rebound.extend(self.bound.replace(pattern.ident.clone()));
+        visit::visit_pat_ident(self, pattern);
+    }
+
+    fn visit_expr_path(&mut self, path: &'ast ExprPath) {
+        self.used.extend(path.path.get_ident().cloned());
+    }
+
+    fn visit_expr_continue(&mut self, _: &'ast ExprContinue) {
+        self.has_continue = true;
+    }
+}
+
+pub(super) fn bound_by(pattern: &Pat) -> BTreeSet<Ident> {
+    Variables::of(|found| found.visit_pat(pattern)).bound
+}
+
+/// Returns whether `expression` reads one of `variables`.
+pub(super) fn uses(expression: &Expr, variables: &BTreeSet<Ident>) -> bool {
+    let Variables { bound, used, .. } = Variables::of(|found| found.visit_expr(expression));
+    used.difference(&bound).any(|free| variables.contains(free))
+}
+
+/// Returns the variable of which `expression` consists.
+pub(super) fn variable(expression: &Expr) -> Option<&Ident> {
+    let Expr::Path(path) = expression else { return None };
+    path.path.get_ident()
+}
