@@ -135,8 +135,8 @@ async fn task_ends_with_the_report_and_not_with_the_call_that_hands_out_its_toke
     assert_eq!(endpoint.0.lock().unwrap().clone().into_iter().collect::<Vec<_>>(), [("Ask i/1".to_owned(), 1)]);
 }
 
-const RETRIED_CALL: &str = r#"{"StartAt":"Ask","States":{"Ask":{"Type":"Task","TimeoutSeconds":100,"End":true,
-    "Retry":[{"ErrorEquals":["States.Timeout"],"IntervalSeconds":1000,"MaxAttempts":1}],
+const RETRIED_CALL: &str = r#"{"StartAt":"Ask","States":{"Ask":{"Type":"Task","TimeoutSeconds":10,"End":true,
+    "Retry":[{"ErrorEquals":["States.Timeout"],"IntervalSeconds":100,"MaxAttempts":1}],
     "Resource":"arn:aws:states:::http:invoke.waitForTaskToken","Parameters":{"token.$":"$$.Task.Token"}}}}"#;
 
 fn valid_tokens(log: &MemoryLog) -> Vec<String> {
