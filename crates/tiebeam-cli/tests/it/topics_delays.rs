@@ -63,7 +63,9 @@ async fn delayed_record_keeps_its_fields_and_is_checked_when_it_is_published() {
     topics.publish_delayed("orders", "next year", DELAY_MAX).await.unwrap();
     let record = Record { timestamp_ms: 7, ..Record::new("pear").with_key("ada").with_header("from", "shop") };
     topics.publish_delayed("orders", record.clone(), Duration::from_millis(50)).await.unwrap();
-    assert_eq!(records(topics, "orders", 1).await, [(0, record)]);
+    let found = records(topics, "orders", 1).await;
+    let id = found[0].1.header("tiebeam-item").unwrap().clone();
+    assert_eq!(found, [(0, record.with_header("tiebeam-item", id))]);
     wait_for_metric(&node, r#"tiebeam_topics_delayed_records{topic="orders"} 1"#).await;
     node.stop().await;
 }
