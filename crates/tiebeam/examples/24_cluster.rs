@@ -74,7 +74,7 @@ impl Shopper {
 }
 
 /// Names the actor that nodes start for each other.
-const CART: Offer<Cart, u64> = Offer::new("cart");
+const CART: Offer<Cart, u64> = Offer::checked("cart");
 
 /// Waits until `node` is a member of the cluster and is up.
 async fn until_up(cluster: &Cluster, node: NodeId) {

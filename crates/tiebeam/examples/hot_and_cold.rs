@@ -11,7 +11,7 @@ use tiebeam::Node;
 use tiebeam::config::Config;
 use tiebeam::config::local::{self, Ports};
 use tiebeam::pipeline::TopicFlow;
-use tiebeam::topics::{NewTopic, PublishError, ReadOptions, Record, Retention, SettingChanges, Start, Topics};
+use tiebeam::topics::{PublishError, ReadOptions, Record, Start, Topics};
 
 const READINGS: usize = 100;
 
@@ -46,10 +46,8 @@ async fn publish_readings(dir: &Path) -> Result<(), Box<dyn Error>> {
     let node = start(dir).await?;
     let topics = node.handle().topics();
 
-    let new_topic =
-        |name: &str| NewTopic { name: name.to_owned(), partitions: 1, replicas: None, retention: Retention::default() };
-    topics.create_with_settings(new_topic("hot"), SettingChanges::new().set("storage", "memory")).await?;
-    topics.create_with_settings(new_topic("cold"), SettingChanges::new().set("directory", "archive")).await?;
+    topics.create("hot", 1).set("storage", "memory").await?;
+    topics.create("cold", 1).set("directory", "archive").await?;
 
     let flow = TopicFlow::read("hot", "archive").write_to(node.handle(), "cold");
     node.handle().run_consumer(flow).await?;

@@ -6,48 +6,44 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tiebeam::kv::{Keys, KvError};
-use tiebeam::workflow::{Retry, StepError, Wf, WorkflowApp, WorkflowError};
-use tiebeam::{Bytes, Handle, Node};
+use tiebeam::kv::Keys;
+use tiebeam::workflow::{AttemptError, Wf, WorkflowError};
+use tiebeam::{Handle, Node};
 use tokio::sync::mpsc;
 
 /// Reserves a seat. The payment fails, so the workflow releases the seat again.
-async fn order(node: Handle, wf: Wf, customer: Bytes) -> Result<Bytes, WorkflowError> {
-    // The compensation runs if a later step fails. It gets the same key as the step that it undoes.
-    let compensation_node = node.clone();
-    wf.step("reserve")
-        .compensate(move |reservation: String| release(compensation_node.clone(), reservation))
-        .run(|call| reserve(&node, call.key, customer.clone()))
+#[tiebeam::workflow]
+async fn order(wf: Wf, customer: String, node: Handle) -> Result<(), WorkflowError> {
+    // The compensation runs if a later step fails. It gets the key of the step that it undoes.
+    let undo_node = node.clone();
+    wf.call_with("reserve", &customer, |call, customer| reserve(&node, call.key, customer))
+        .compensate(|undo| release(undo_node, undo.key))
         .await?;
 
-    wf.run("pay", Retry::default(), |_| async { Err(StepError::Permanent("the card has expired".to_owned())) }).await
+    // A step is repeated after an error, unless the error is permanent.
+    wf.call_with("pay", &customer, async |_, _| Err(AttemptError::permanent("the card has expired"))).await
 }
 
-async fn reserve(node: &Handle, reservation: String, customer: Bytes) -> Result<(), StepError> {
-    node.kv().put(&format!("reservations/{reservation}"), customer).await.map_err(step_error)?;
+async fn reserve(node: &Handle, reservation: String, customer: &str) -> Result<(), AttemptError> {
+    node.kv().put(&format!("reservations/{reservation}"), customer.to_owned()).await?;
     Ok(())
 }
 
-async fn release(node: Handle, reservation: String) -> Result<(), StepError> {
-    node.kv().delete(Keys::One(format!("reservations/{reservation}"))).await.map_err(step_error)?;
+async fn release(node: Handle, reservation: String) -> Result<(), AttemptError> {
+    node.kv().delete(Keys::One(format!("reservations/{reservation}"))).await?;
     Ok(())
-}
-
-/// A step is repeated after a transient error, and fails after a permanent one.
-fn step_error(error: KvError) -> StepError {
-    if error.is_retryable() { StepError::Transient(error.to_string()) } else { StepError::Permanent(error.to_string()) }
 }
 
 #[tokio::main]
 pub(crate) async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    let node = Node::in_memory_with(vec![Arc::new(WorkflowApp::new("order", order))]).await?;
+    let node = Node::in_memory_with(vec![Arc::new(ORDER)]).await?;
     let kv = node.handle().kv();
     let topics = node.handle().topics();
     let workflows = node.handle().workflows();
 
     // A watch sees two changes of the key: the workflow writes it, and then deletes it.
     let mut reservations = kv.watch(Keys::Prefix("reservations/".to_owned()), None).await?;
-    workflows.start("order-1", "order", "ada").await?;
+    workflows.start(&ORDER, "order-1", &"ada".to_owned()).await?;
     for _ in ["reserved", "released"] {
         println!("{:?}", reservations.next().await?.changes);
     }

@@ -31,26 +31,25 @@ pub mod operations {
     };
     #[doc(inline)]
     pub use tiebeam_admin_client::api::operations::{
-        AddCore, AlterTopic, AlterTopicSettings, ApplyDeployment, CallerView, CanStopNode, CancelDrain,
-        CancelHostDrain, CancelTask, CancelWorkflow, ChangeDeadLetters, ChangeWorkflows, ComputeChecksums,
-        ControlActor, CopyKeys, CreateBackup, CreateTopic, DeleteAlertRule, DeleteDeployment, DeleteGroup, DeleteKey,
-        DeleteTopic, DeployDefinition, DeregisterInstance, DisableAlertRule, DismissNode, DrainCore, DrainHost,
-        DryRunWorkflow, EnableAlertRule, EndDrill, ExportWorkflows, FinalizeUpgrade, FollowLogs, ForkWorkflow,
-        GetActor, GetApplication, GetCaller, GetChaos, GetCluster, GetClusterHealth, GetDefinition, GetDeployment,
-        GetDeploymentLogs, GetDeploymentSpec, GetGroup, GetHealth, GetKey, GetLiveSetting, GetLiveness, GetMetrics,
-        GetOpenapi, GetRebalance, GetTopic, GetTopicSettings, GetUpgrade, GetWorkflow, GetWorkflowAnswer,
-        GetWorkflowHistory, GetWorkflowSummary, GetWorkflowTrends, GrantLease, InspectActor, InvalidateCache,
-        ListActors, ListAlertRules, ListAlerts, ListAuditEntries, ListBackupJobs, ListBackups, ListCaches, ListCrashes,
-        ListDeadLetters, ListDefinitions, ListDeploymentAddresses, ListDeployments, ListGroups, ListHosts,
-        ListInstances, ListKeys, ListLinks, ListLogFilters, ListLogs, ListLosses, ListMapItems, ListMapRuns,
-        ListMetrics, ListPipelines, ListProblems, ListServices, ListSettingVersions, ListSupervised, ListTasks,
-        ListTopicGroups, ListTopics, ListWorkflowWaits, ListWorkflows, PrepareFiles, PublishDelayedRecords,
-        PublishRecords, PutKey, QueryMetric, ReadRecords, Rebalance, RecoverCluster, RedriveGroup, RegisterInstance,
-        RemoveDefinition, RemoveNode, RemoveSchema, RemoveSetting, RenewInstance, RenewLease, ReplaceDeadLetters,
-        ReplaceWorkflow, ResetGroup, ResolveWorkflow, RestoreBackup, RetryWorkflow, RevokeLease, RollBackDeployment,
-        RollBackSetting, RunTransaction, ScaleDeployment, SetAlertRule, SetSchema, SetSetting, SetTopicReplicas,
-        SignalWorkflow, StartChaos, StartWorkflow, StepDown, StopChaos, StoreFilesPart, StoreModule, TraceActor,
-        UpdateTopic, UploadView, VerifyBackup, WatchKeys,
+        AddCore, ApplyDeployment, CallerView, CanStopNode, CancelDrain, CancelHostDrain, CancelTask, CancelWorkflow,
+        ChangeDeadLetters, ChangeWorkflows, ComputeChecksums, ControlActor, CopyKeys, CreateBackup, CreateTopic,
+        DeleteAlertRule, DeleteDeployment, DeleteGroup, DeleteKey, DeleteTopic, DeployDefinition, DeregisterInstance,
+        DisableAlertRule, DismissNode, DrainCore, DrainHost, DryRunWorkflow, EnableAlertRule, EndDrill,
+        ExportWorkflows, FinalizeUpgrade, FollowLogs, ForkWorkflow, GetActor, GetApplication, GetCaller, GetChaos,
+        GetCluster, GetClusterHealth, GetDefinition, GetDeployment, GetDeploymentLogs, GetDeploymentSpec, GetGroup,
+        GetHealth, GetKey, GetLiveSetting, GetLiveness, GetMetrics, GetOpenapi, GetRebalance, GetTopic,
+        GetTopicSettings, GetUpgrade, GetWorkflow, GetWorkflowAnswer, GetWorkflowHistory, GetWorkflowSummary,
+        GetWorkflowTrends, GrantLease, InspectActor, InvalidateCache, ListActors, ListAlertRules, ListAlerts,
+        ListAuditEntries, ListBackupJobs, ListBackups, ListCaches, ListCrashes, ListDeadLetters, ListDefinitions,
+        ListDeploymentAddresses, ListDeployments, ListGroups, ListHosts, ListInstances, ListKeys, ListLinks,
+        ListLogFilters, ListLogs, ListLosses, ListMapItems, ListMapRuns, ListMetrics, ListPipelines, ListProblems,
+        ListServices, ListSettingVersions, ListSupervised, ListTasks, ListTopicGroups, ListTopics, ListWorkflowWaits,
+        ListWorkflows, PrepareFiles, PublishDelayedRecords, PublishRecords, PutKey, QueryMetric, ReadRecords,
+        Rebalance, RecoverCluster, RedriveGroup, RegisterInstance, RemoveDefinition, RemoveNode, RemoveSchema,
+        RemoveSetting, RenewInstance, RenewLease, ReplaceDeadLetters, ReplaceWorkflow, ResetGroup, ResolveWorkflow,
+        RestoreBackup, RetryWorkflow, RevokeLease, RollBackDeployment, RollBackSetting, RunTransaction,
+        ScaleDeployment, SetAlertRule, SetSchema, SetSetting, SignalWorkflow, StartChaos, StartWorkflow, StepDown,
+        StopChaos, StoreFilesPart, StoreModule, TraceActor, UpdateTopic, UploadView, VerifyBackup, WatchKeys,
     };
     #[doc(inline)]
     pub use tiebeam_admin_client::api::operations::{
@@ -86,6 +85,21 @@ pub mod operations {
     pub use tiebeam_admin_client::api::operations::{ForbidFounding, FoundCluster};
     #[doc(inline)]
     pub use tiebeam_admin_client::api::operations::{ListWorkflowSignals, SignalWithStartWorkflow, SkipCompensation};
+
+    /// A former way to [`UpdateTopic`].
+    #[doc(hidden)]
+    #[deprecated(since = "0.1.5", note = "use `UpdateTopic`")]
+    pub type AlterTopic = tiebeam_admin_client::api::operations::AlterTopic;
+
+    /// A former way to [`UpdateTopic`].
+    #[doc(hidden)]
+    #[deprecated(since = "0.1.5", note = "use `UpdateTopic`")]
+    pub type AlterTopicSettings = tiebeam_admin_client::api::operations::AlterTopicSettings;
+
+    /// A former way to [`UpdateTopic`].
+    #[doc(hidden)]
+    #[deprecated(since = "0.1.5", note = "use `UpdateTopic`")]
+    pub type SetTopicReplicas = tiebeam_admin_client::api::operations::SetTopicReplicas;
 }
 
 /// The types of requests and answers.

@@ -7,7 +7,7 @@
 //! use std::time::Duration;
 //! use tiebeam::cluster::rpc::Function;
 //!
-//! const DOUBLE: Function<u64, u64> = Function::new("double");
+//! const DOUBLE: Function<u64, u64> = Function::checked("double");
 //!
 //! for member in cluster.members() {
 //!     let doubled = cluster.rpc().call(member.node, &DOUBLE, &21, Duration::from_secs(1)).await?;

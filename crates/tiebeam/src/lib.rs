@@ -413,7 +413,7 @@ pub use tiebeam_macros::protocol;
 ///
 /// #[tiebeam::workflow]
 /// async fn greet(wf: Wf, name: String) -> Result<String, WorkflowError> {
-///     wf.call("format", async |_| Ok(format!("Hello, {name}"))).await
+///     wf.call_with("format", name, async |_, name| Ok(format!("Hello, {name}"))).await
 /// }
 ///
 /// assert_eq!(GREET.name(), "greet");

@@ -26,9 +26,7 @@
 #[doc(inline)]
 pub use tiebeam_node::topics::batch::{Header, PushError, Record};
 #[doc(inline)]
-pub use tiebeam_node::topics::catalog::{
-    CatalogError, NewTopic, PartitionMeta, Retention, TopicEntry, TopicError, TopicMeta,
-};
+pub use tiebeam_node::topics::catalog::{CatalogError, PartitionMeta, Retention, TopicEntry, TopicError, TopicMeta};
 #[doc(inline)]
 pub use tiebeam_node::topics::consumer::{BoxProcessor, ConsumerSpec, ProcessError, Processor, TopicPartition};
 #[doc(inline)]
@@ -63,7 +61,7 @@ pub use tiebeam_node::topics::transaction::{
 #[doc(inline)]
 pub use tiebeam_node::topics::{
     Cursor, GroupError, GroupOffset, GroupStatus, Offset, Page, PartitionStatus, Position, Publication, PublishError,
-    ReadError, ReadOptions, Start, TopicStatus, Topics, TypedTopic, producer,
+    ReadError, ReadOptions, Start, TopicCreation, TopicStatus, TopicUpdate, Topics, TypedTopic, producer,
 };
 #[cfg(feature = "protobuf")]
 #[doc(inline)]
@@ -72,3 +70,7 @@ pub use tiebeam_topics::ProtobufFormat;
 pub use tiebeam_topics::{JsonFormat, ValueDecoder, ValueEncoder};
 
 pub use crate::error::topics::Error;
+
+// The argument of the deprecated `Topics::create_with`.
+#[doc(hidden)]
+pub use tiebeam_node::topics::catalog::NewTopic;

@@ -12,7 +12,7 @@
 //!
 //! #[tiebeam::workflow]
 //! async fn order(wf: Wf, customer: String) -> Result<String, WorkflowError> {
-//!     let invoice: u64 = wf.call("bill", async |_| Ok(7)).await?;
+//!     let invoice: u64 = wf.call_with("bill", &customer, async |_, _customer| Ok(7)).await?;
 //!     wf.sleep(Duration::from_secs(1)).await;
 //!     Ok(format!("invoice {invoice} for {customer}"))
 //! }
@@ -34,8 +34,8 @@ pub use tiebeam_node::{
     WorkflowApp,
     workflow::typed::{Query, Signal, Workflow, WorkflowCode, WorkflowFn},
     workflow::{
-        AttemptError, Backoff, ChildWorkflow, Permanent, Registry, Retry, Step, StepCall, StepError, TypedStep, Undo,
-        Wf, WorkflowError,
+        AttemptError, Backoff, ChildWorkflow, Permanent, Registry, Retry, StepCall, StepError, TypedStep, Undo, Wf,
+        WorkflowError,
     },
 };
 
@@ -52,12 +52,21 @@ pub use tiebeam_node::workflow::typed::{ResultError, StartTarget, WorkflowHandle
 pub use tiebeam_node::workflow::{
     Attributes, BulkAction, BulkOutcome, Counts, Definition, DefinitionProblem, DefinitionSummary, DeployError,
     Deployed, DryRun, DryRunError, Failure, ForkError, Found, HistoryEntry, HistoryError, InstanceDetails,
-    InstanceFilter, InstanceView, NewInstance, OperateError, Refusal, Replaced, Replacement, ReplacementKeys, Search,
-    StartDeployedError, StartError, Started, Status, TakenTask, TaskOutcome, TaskReport, UnreadSignal, Workflows,
-    WorkflowsError,
+    InstanceFilter, InstanceView, NewInstance, OperateError, Refusal, Replaced, Replacement, ReplacementKeys,
+    RequestError, Search, StartDeployedError, StartError, Started, Status, TakenTask, TaskOutcome, TaskReport,
+    UnreadSignal, Workflows,
 };
 
 pub use crate::error::workflow::Error;
+
+// The builder that the deprecated `Wf::step` returns.
+#[doc(hidden)]
+pub use tiebeam_node::workflow::Step;
+
+/// The former name of [`RequestError`].
+#[doc(hidden)]
+#[deprecated(since = "0.1.5", note = "renamed to `RequestError`; it converts into `workflow::Error`")]
+pub type WorkflowsError = RequestError;
 
 /// The JSON values in histories, and the places in a definition that a [`DefinitionProblem`] names.
 ///

@@ -125,6 +125,8 @@ impl<A, Q> Offer<A, Q> {
     /// Creates an offer whose arguments travel with the names of their fields. The receiver refuses a field that it
     /// lacks or has in another place, and a value that doesn't fit. It can't see unknown fields within tagged and
     /// untagged enums and `flatten`, so prefer [`Offer::checked`].
+    #[doc(hidden)]
+    #[deprecated(since = "0.1.5", note = "use `checked`, which refuses any difference between the types of two nodes")]
     #[must_use]
     pub const fn new(name: &'static str) -> Self {
         Self { name, args: Encoding::DESCRIBED, actor: PhantomData }

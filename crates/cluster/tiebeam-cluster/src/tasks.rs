@@ -8,7 +8,7 @@
 //! # use tiebeam_cluster::Cluster;
 //! # use tiebeam_cluster::rpc::Function;
 //! # use tiebeam_cluster::tasks::{Placement, RemoteTaskError, StreamConfig};
-//! const RESIZE: Function<String, u64> = Function::new("images.resize");
+//! const RESIZE: Function<String, u64> = Function::checked("images.resize");
 //!
 //! # async fn resize(image: String) -> u64 { image.len() as u64 }
 //! # async fn example(cluster: &Cluster, images: Vec<String>) -> Result<(), Box<dyn std::error::Error>> {

@@ -126,13 +126,15 @@ impl<Q, R> Function<Q, R> {
     /// Identifies a function whose argument and result travel with the names of their fields. The receiver refuses a
     /// field that it lacks or has in another place, and a value that doesn't fit. It can't see unknown fields within
     /// tagged and untagged enums and `flatten`, so prefer [`Function::checked`].
+    #[doc(hidden)]
+    #[deprecated(since = "0.1.5", note = "use `checked`, which refuses any difference between the types of two nodes")]
     #[must_use]
     pub const fn new(name: &'static str) -> Self {
         Self { name, argument: Encoding::DESCRIBED, result: Encoding::DESCRIBED }
     }
 
     /// Identifies a function whose argument and result are encoded and compared like
-    /// [messages to actors](tiebeam_actor::MessageTable). That is faster and stricter than [`Function::new`].
+    /// [messages to actors](tiebeam_actor::MessageTable).
     #[must_use]
     pub const fn checked(name: &'static str) -> Self
     where

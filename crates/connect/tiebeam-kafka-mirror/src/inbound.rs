@@ -23,9 +23,8 @@ use rdkafka::consumer::Consumer as _;
 use rdkafka::error::KafkaResult;
 use tiebeam_bridge::{BridgeContext, BridgeError};
 use tiebeam_topics::Offset;
-use tiebeam_topics::catalog::{NewTopic, PartitionMeta, TopicError, TopicMeta};
+use tiebeam_topics::catalog::{PartitionMeta, TopicError, TopicMeta};
 use tiebeam_topics::internal::InternalTopic;
-use tiebeam_topics::partition::Retention;
 use tiebeam_world::TaskGuard;
 use tokio::sync::{mpsc, watch};
 use tracing::Instrument as _;
@@ -179,7 +178,7 @@ impl Mirror {
                     count,
                     "source has more partitions, growing its copy"
                 );
-                topics.add_partitions(&name, count).await
+                topics.admin().add_partitions(&name, count).await
             }
             Err(TopicError::NotFound(_)) => return self.create_copy(source, &name, count).await,
             found => found,
@@ -197,7 +196,6 @@ impl Mirror {
             partitions,
             "Kafka topic has no copy, creating it"
         );
-        let topic = NewTopic { name: name.to_owned(), partitions, replicas: None, retention: Retention::default() };
         let settings = topic_settings(brokers, source).await?;
         let created = if settings.is_empty() {
             // An error would stop the bridge's other topics, while their sources delete records.
@@ -206,10 +204,9 @@ impl Mirror {
                 topic = name,
                 "Kafka tells no settings of a topic, so its copy keeps all records; hint: allow DescribeConfigs"
             );
-            topics.create_with(topic).await
+            topics.create(name, partitions).await
         } else {
-            let entry = topics.create_with_settings(topic, retention::for_local_copy(&settings)).await;
-            entry.map(|entry| entry.meta.clone())
+            topics.create(name, partitions).settings(retention::for_local_copy(&settings)).await
         };
 
         created.map_err(|error| BridgeError::new(format!("topic {name} can't get {partitions} partitions"), &error))

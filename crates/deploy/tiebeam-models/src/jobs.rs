@@ -12,10 +12,9 @@ use serde_json::value::RawValue;
 use tiebeam_api::model::{MODELS_PREFIX, ModelJob, ModelJobState, check_model_name};
 use tiebeam_kv::{Compare, Keys, Kv, Op, Revision, Txn};
 use tiebeam_topics::batch::Record;
-use tiebeam_topics::catalog::{NewTopic, TopicError, TopicMeta};
+use tiebeam_topics::catalog::{TopicError, TopicMeta};
 use tiebeam_topics::internal::InternalTopic;
 use tiebeam_topics::queue::{DELIVERIES_MAX, Queue, QueueError, QueueOptions};
-use tiebeam_topics::settings::SettingChanges;
 use tiebeam_topics::{Cursor, Offset, PublishError, ReadError, ReadOptions, Topics};
 
 use crate::error::ModelErrorKind::{Invalid, NotFound, Overloaded, Unavailable};
@@ -201,10 +200,8 @@ impl Jobs {
             Err(TopicError::NotFound(_)) => {}
             found => return found.map_err(unavailable),
         }
-        let topic = NewTopic { name: name.to_owned(), partitions: 1, replicas: None, retention: Default::default() };
-        let settings =
-            SettingChanges::new().set("retention.ms", RETENTION_MS).set("max.message.bytes", BATCH_BYTES_MAX);
-        Ok(self.topics.create_with_settings(topic, settings).await.map_err(unavailable)?.meta.clone())
+        let creation = self.topics.create(name, 1);
+        creation.set("retention.ms", RETENTION_MS).set("max.message.bytes", BATCH_BYTES_MAX).await.map_err(unavailable)
     }
 
     async fn read(&self, topic: &str, offset: Offset) -> Result<Option<Record>, ModelError> {

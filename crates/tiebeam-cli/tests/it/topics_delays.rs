@@ -56,7 +56,7 @@ async fn delayed_record_keeps_its_fields_and_is_checked_when_it_is_published() {
     let refused = topics.publish_all_delayed("orders", vec![(Some(1), Record::new("a"))], DAY).await;
     assert!(matches!(refused, Err(PublishError::Partition { partition: 1, .. })));
 
-    topics.alter_settings("orders", SettingChanges::new().set("max.message.bytes", 4_096)).await.unwrap();
+    topics.update("orders").set("max.message.bytes", 4_096).await.unwrap();
     let refused = topics.publish_delayed("orders", "x".repeat(5_000), DAY).await;
     assert!(matches!(refused, Err(PublishError::Record { topic, .. }) if topic == "orders"));
 
@@ -103,7 +103,8 @@ async fn topic_of_delayed_records_can_only_be_deleted_and_needs_room_for_its_nam
     let created = topics.create(&queues, 1).await;
     topics.publish_delayed("orders", "a", DAY).await.unwrap();
     let limit = Retention { max_age_ms: Some(1_000), ..Retention::default() };
-    for refused in [created, topics.alter(&queues, limit).await, topics.add_partitions(&queues, 12).await] {
+    for refused in [created, topics.update(&queues).retention(limit).await, topics.update(&queues).partitions(12).await]
+    {
         assert!(matches!(refused, Err(TopicError::Invalid(reason)) if reason.contains("is reserved")));
     }
     topics.delete(&queues).await.unwrap();
@@ -126,10 +127,7 @@ async fn timestamp_of_a_delayed_record_must_be_valid_when_it_is_due() {
         .publish_delayed("orders", Record { timestamp_ms: 7, ..Record::new("old") }, Duration::from_secs(3))
         .await
         .unwrap();
-    topics
-        .alter_settings("orders", SettingChanges::new().set("message.timestamp.before.max.ms", 60_000))
-        .await
-        .unwrap();
+    topics.update("orders").set("message.timestamp.before.max.ms", 60_000).await.unwrap();
     let refused = topics.publish_delayed("orders", Record { timestamp_ms: now_ms, ..Record::new("a") }, DAY).await;
     assert!(matches!(refused, Err(PublishError::Record { source: PushError::TooOld { .. }, .. })));
     assert_eq!(text(&records(topics, "orders", 1).await[0].1), "old");
@@ -142,7 +140,7 @@ async fn halted_partition_keeps_only_its_own_delayed_records_waiting() {
     let topics = node.handle().topics();
     topics.create("orders", 2).await.unwrap();
     let halt = SettingChanges::new().set("retention.bytes", 1 << 20).set("when.full", "halt");
-    topics.alter_settings("orders", halt).await.unwrap();
+    topics.update("orders").settings(halt).await.unwrap();
     let filling = vec![(Some(0), Record::new(vec![b'x'; 100_000]))];
     let is_full =
         async || matches!(topics.publish_all("orders", filling.clone()).await, Err(PublishError::Full { .. }));

@@ -10,7 +10,6 @@ use tiebeam_node::topics::group::{
     ATTEMPTS_HEADER, BreakerConfig, ConsumeError, ConsumeOptions, Consumption, Delivery, ERROR_HEADER, GroupStart,
     PermanentError, VALUE_OMITTED_HEADER, dead_letter_topic,
 };
-use tiebeam_node::topics::settings::SettingChanges;
 use tiebeam_node::topics::{PublishError, ReadOptions, Start, Topics};
 use tiebeam_node::wire::Role;
 use tiebeam_testkit::Site;
@@ -330,7 +329,7 @@ async fn default_dead_letter_topic_gets_room_for_a_large_record() {
     let letters = dead_letter_topic("orders", "billing");
     topics.create("orders", 1).await.unwrap();
     topics.create(&letters, 1).await.unwrap();
-    topics.alter_settings("orders", SettingChanges::new().set("max.message.bytes", 5_000_000)).await.unwrap();
+    topics.update("orders").set("max.message.bytes", 5_000_000).await.unwrap();
     topics.publish("orders", "x".repeat(2_000_000)).await.unwrap();
     let billing =
         topics.consume("orders", "billing", |_| async { Err(PermanentError::new("no").into()) }).await.unwrap();

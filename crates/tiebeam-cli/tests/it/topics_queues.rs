@@ -1,4 +1,5 @@
 //! Tests queues from Rust, from a program outside the cluster, and with the commands.
+#![expect(deprecated, reason = "the former ways to create and change topics must keep working")]
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -113,7 +114,7 @@ async fn competing_takes_get_each_job_once_from_all_partitions_also_added_ones()
     topics.create("jobs", 2).await.unwrap();
     topics.publish("jobs", "before the queue").await.unwrap();
     let queue = create(topics, 2, QueueOptions::default().start(GroupStart::End).lease(600 * SECOND)).await;
-    topics.add_partitions("jobs", 4).await.unwrap();
+    topics.update("jobs").partitions(4).await.unwrap();
     let jobs = (0..1_000).map(|number| (Some(number % 4), Record::new(number.to_string())));
     topics.publish_all("jobs", jobs.collect()).await.unwrap();
     assert_eq!(counts(&queue).await.ready, 1_000);

@@ -34,7 +34,13 @@ pub(super) fn advice_of(error: &(dyn Error + 'static)) -> Option<Advice> {
 
     #[cfg(feature = "durable")]
     {
+        use tiebeam_node::durable::__private::RetryableCause;
+
         case!(error: tiebeam_node::durable::DurableError => ask!(error));
+        case!(cause: RetryableCause => Advice {
+            is_retryable: true,
+            may_have_been_done: matches!(cause, RetryableCause::NoAnswer),
+        });
         case!(error: tiebeam_node::events::StoreError => ask!(error));
         case!(error: tiebeam_node::events::QueryError => without_effect!(error));
     }

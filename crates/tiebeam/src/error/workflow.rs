@@ -2,8 +2,8 @@
 
 use tiebeam_node::workflow::typed::ResultError;
 use tiebeam_node::workflow::{
-    DeployError, DryRunError, ForkError, HistoryError, OperateError, StartDeployedError, StartError, WorkflowError,
-    WorkflowsError,
+    DeployError, DryRunError, ForkError, HistoryError, OperateError, RequestError, StartDeployedError, StartError,
+    WorkflowError,
 };
 
 use super::advice::{Advice, ask, without_effect};
@@ -13,7 +13,7 @@ area_error! {
     /// Any error of workflows. `?` converts each of them into it.
     pub enum Error {
         /// The cluster didn't answer a request, or couldn't take it.
-        Request(error: WorkflowsError) => ask!(error),
+        Request(error: RequestError) => ask!(error),
         /// An instance didn't start.
         Start(error: StartError) => ask!(error),
         /// An instance of a deployed definition didn't start.

@@ -1,4 +1,5 @@
 //! A request that is too large fails at once, and its error differs from that of a timeout.
+#![expect(deprecated, reason = "the former ways to create and change topics must keep working")]
 
 use std::io::{BufRead, BufReader};
 use std::net::SocketAddr;
@@ -9,7 +10,7 @@ use tiebeam::cluster::tasks::{Placement, RemoteTaskError};
 use tiebeam::kv::KvError;
 use tiebeam::pipeline::{Flow, Pipeline, Subscription, remote, source};
 use tiebeam::topics::{GroupError, NewTopic, Offset, PublishError, Retention, TopicError};
-use tiebeam::workflow::{OperateError, Refusal, StartError, WorkflowsError};
+use tiebeam::workflow::{OperateError, Refusal, RequestError, StartError};
 use tiebeam::{CallError, Node, Offer};
 use tiebeam_testkit::{http_send, http_status, lay_out};
 
@@ -67,7 +68,7 @@ async fn oversized_requests_to_keys_topics_and_workflows_are_not_retryable() {
     assert!(matches!(error, OperateError::Refused { refusal: Refusal::Size { .. }, .. }));
     assert_eq!(advice!(error), REFUSED);
     let error = workflows.status(&oversized()).await.unwrap_err();
-    assert!(matches!(error, WorkflowsError::TooLarge(_)));
+    assert!(matches!(error, RequestError::TooLarge(_)));
     assert_eq!(advice!(error), REFUSED);
     node.stop().await;
 }
@@ -159,8 +160,8 @@ impl Measure {
     }
 }
 
-const MEASURE: Offer<Measure, ()> = Offer::new("measure");
-const LENGTH: Function<String, usize> = Function::new("length");
+const MEASURE: Offer<Measure, ()> = Offer::checked("measure");
+const LENGTH: Function<String, usize> = Function::checked("length");
 
 #[tokio::test(flavor = "multi_thread")]
 async fn oversized_message_to_another_node_is_no_lost_connection() {

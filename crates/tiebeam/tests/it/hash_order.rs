@@ -1,4 +1,5 @@
 //! Tests that kits and nodes refuse steps in hash order, and accept the correct loops that resemble them.
+#![expect(deprecated, reason = "the former ways to run steps and children must keep working")]
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;

@@ -16,6 +16,10 @@ mod examples;
 mod getting_started;
 #[cfg(feature = "node")]
 mod hash_order;
+#[cfg(feature = "node")]
+mod one_error;
+#[cfg(feature = "node")]
+mod one_way;
 mod protocols;
 mod release_1ddd6b3;
 mod release_3d7c3b7;

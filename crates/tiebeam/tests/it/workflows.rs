@@ -1,4 +1,5 @@
 //! Tests typed workflows as programs write them.
+#![expect(deprecated, reason = "the former ways to run steps and children must keep working")]
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;

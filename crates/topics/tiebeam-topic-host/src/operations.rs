@@ -21,7 +21,7 @@ use tiebeam_api::{
 };
 use tiebeam_rights::Action::{AlterConfigs, Create, Delete, Describe, DescribeConfigs};
 use tiebeam_rights::ResourceType::{Group, Topic};
-use tiebeam_topics::catalog::{NewTopic, Retention, TopicError, TopicMeta};
+use tiebeam_topics::catalog::{Retention, TopicError, TopicMeta};
 use tiebeam_topics::partition::Full;
 use tiebeam_topics::settings::{SettingChanges, TopicSettings};
 use tiebeam_topics::{PartitionStatus, TopicStatus, Topics};
@@ -70,10 +70,10 @@ async fn describe(topics: Topics, _: Call, request: GetTopic) -> Result<TopicDet
 
 async fn create(topics: Topics, _: Call, request: CreateTopic) -> Result<TopicView, Problem> {
     let TopicOptions { partitions, replicas, retention, preset, settings, .. } = request.options;
-    let new = NewTopic { name: request.topic, partitions, replicas, retention: limits(retention) };
-    let changes = settings::of_preset(preset).add_retention(new.retention).then(settings::of_values(settings));
-    let entry = topics.create_with_settings(new, changes).await.map_err(topic_problem)?;
-    Ok(view(&entry.meta))
+    let retention = limits(retention);
+    let changes = settings::of_preset(preset).add_retention(retention).then(settings::of_values(settings));
+    let creation = topics.create(&request.topic, partitions).replicas(replicas).retention(retention).settings(changes);
+    Ok(view(&creation.await.map_err(topic_problem)?))
 }
 
 async fn alter(topics: Topics, call: Call, request: AlterTopic) -> Result<TopicView, Problem> {
@@ -114,13 +114,12 @@ async fn set_replicas(topics: Topics, call: Call, request: SetTopicReplicas) -> 
 async fn apply_change(topics: &Topics, topic: &str, change: TopicChange) -> Result<TopicMeta, TopicError> {
     let TopicChange { partitions, max_bytes, max_age_ms, compact } = change;
     let retention = Retention { max_bytes, max_age_ms, compact };
+
+    let update = topics.update(topic);
     match partitions {
-        None => topics.alter(topic, retention).await,
-        Some(partitions) if retention == Retention::default() => topics.add_partitions(topic, partitions).await,
-        Some(partitions) => {
-            let changes = SettingChanges::new().retention(retention);
-            Ok(topics.admin().update(topic, Some(partitions), None, changes).await?.0)
-        }
+        None => update.retention(retention).await,
+        Some(partitions) if retention == Retention::default() => update.partitions(partitions).await,
+        Some(partitions) => update.partitions(partitions).retention(retention).await,
     }
 }
 

@@ -1,5 +1,6 @@
 //! Publishes to and reads from topics by name.
 
+mod changes;
 mod cursor;
 mod done_records;
 mod groups;
@@ -27,6 +28,7 @@ use tiebeam_log::Client;
 use tiebeam_metrics::Scrape;
 use tiebeam_resilience::BreakerConfig;
 
+pub use self::changes::{TopicCreation, TopicUpdate};
 pub use self::cursor::{Cursor, InvalidStart, Start};
 pub use self::groups::{GroupError, GroupOffset, GroupStatus};
 pub(crate) use self::metrics::{Counters, GroupCounters};
@@ -38,7 +40,7 @@ pub(crate) use self::publish::check_publishable;
 pub use self::read::{Page, ReadError, ReadOptions};
 pub use self::status::{PartitionStatus, TopicStatus};
 pub use self::transfer::PartitionRestore;
-use crate::catalog::{CatalogError, NewTopic, Retention, TOPIC_NAME_BYTES_MAX, TopicAdmin, TopicError, TopicMeta};
+use crate::catalog::{CatalogError, TOPIC_NAME_BYTES_MAX, TopicAdmin, TopicError, TopicMeta};
 use crate::fetch::{FetchTransport, LocalReplicas};
 use crate::group::Coordinator;
 use crate::internal::Owner;
@@ -148,50 +150,6 @@ impl Topics {
         let mut topics = self.inner.admin.list().await?;
         topics.retain(|topic| !crate::catalog::is_hidden_topic(&topic.name));
         Ok(topics)
-    }
-
-    /// Creates a topic with `partitions` partitions, each kept by three core nodes, or by all if there are fewer. If
-    /// the topic exists with these settings, nothing changes.
-    ///
-    /// # Errors
-    /// [`TopicError`].
-    pub async fn create(&self, topic: &str, partitions: u32) -> Result<TopicMeta, TopicError> {
-        let name = topic.to_owned();
-        let retention = Retention::default();
-        self.create_with(NewTopic { name, partitions, replicas: None, retention }).await
-    }
-
-    /// Creates a topic with the settings in `topic`. Otherwise as [`Topics::create`].
-    ///
-    /// # Errors
-    /// [`TopicError`].
-    pub async fn create_with(&self, topic: NewTopic) -> Result<TopicMeta, TopicError> {
-        tiebeam_world::consume_budget().await;
-        self.check_may_create(&topic.name)?;
-        self.inner.admin.create(topic).await
-    }
-
-    /// Sets how many records each partition of a topic keeps. Excess records are deleted within a minute. A topic that
-    /// is in memory or halts keeps its size limit unless `retention` has one.
-    ///
-    /// # Errors
-    /// [`TopicError`].
-    pub async fn alter(&self, topic: &str, retention: Retention) -> Result<TopicMeta, TopicError> {
-        tiebeam_world::consume_budget().await;
-        self.inner.admin.alter(topic, retention).await
-    }
-
-    /// Adds partitions to a topic until it has `partitions`; changes nothing if it has as many.
-    ///
-    /// The partition of a key depends on the number of partitions, so the records of a key may go to another partition
-    /// from then on. They have no order relative to the earlier ones. Members of groups consume the new partitions
-    /// within a minute.
-    ///
-    /// # Errors
-    /// [`TopicError`], also if the topic has more partitions than that.
-    pub async fn add_partitions(&self, topic: &str, partitions: u32) -> Result<TopicMeta, TopicError> {
-        tiebeam_world::consume_budget().await;
-        self.inner.admin.add_partitions(topic, partitions).await
     }
 
     /// Deletes a topic with all its records, delayed ones included, and the offsets of its consumers. When this

@@ -23,7 +23,7 @@ use tiebeam_wire::ClusterVersion;
 use self::schedule::{INTAKE, Schedule};
 pub use self::schedule::{QUEUES, REFUSED_QUEUE};
 use crate::batch::Record;
-use crate::catalog::{NewTopic, Retention, TOPIC_NAME_BYTES_MAX, TopicError};
+use crate::catalog::{TOPIC_NAME_BYTES_MAX, TopicError};
 use crate::client::check_publishable;
 use crate::internal::{InternalTopic, Owner};
 use crate::item::ItemId;
@@ -161,8 +161,7 @@ impl Topics {
             .map_err(|error| TopicError::Unavailable(error.into()))?
             .require(ClusterVersion::V3, "delaying records")?;
         let replicas = self.admin().replication(topic).await?;
-        let new = NewTopic { name: delay_topic(topic), partitions: QUEUES, replicas, retention: Retention::default() };
-        Ok(self.create_with(new).await.map(drop)?)
+        Ok(self.create(&delay_topic(topic), QUEUES).replicas(replicas).await.map(drop)?)
     }
 
     /// Deletes the records that wait for a deleted topic, so that a new topic of its name doesn't get them.

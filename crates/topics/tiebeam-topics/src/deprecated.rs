@@ -1,9 +1,12 @@
 //! Names of released versions. Programs that use them still compile, with a warning that gives today's name.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 
 use crate::batch::{BatchError, Record, RecordBatch};
-use crate::catalog::{NewTopic, TopicError, TopicMeta};
+use crate::catalog::{Mode, NewTopic, Retention, TopicEntry, TopicError, TopicMeta};
+use crate::settings::SettingChanges;
 use crate::{Offset, Topics};
 
 #[doc(hidden)]
@@ -37,12 +40,48 @@ impl RecordBatch {
 
 #[doc(hidden)]
 impl Topics {
-    /// The former name of [`Topics::create_with`].
-    ///
-    /// # Errors
-    /// As [`Topics::create_with`].
-    #[deprecated(note = "renamed to `create_with`")]
+    /// A former way to [`Topics::create`].
+    #[deprecated(since = "0.1.5", note = "use `create(name, partitions)` with `.replicas(..)` and `.retention(..)`")]
     pub async fn create_as(&self, topic: NewTopic) -> Result<TopicMeta, TopicError> {
-        self.create_with(topic).await
+        self.create_topic(topic, SettingChanges::new()).await
+    }
+
+    /// A former way to [`Topics::create`].
+    #[deprecated(since = "0.1.5", note = "use `create(name, partitions)` with `.replicas(..)` and `.retention(..)`")]
+    pub async fn create_with(&self, topic: NewTopic) -> Result<TopicMeta, TopicError> {
+        self.create_topic(topic, SettingChanges::new()).await
+    }
+
+    /// A former way to [`Topics::create`].
+    #[deprecated(since = "0.1.5", note = "use `create(name, partitions).settings(..)`")]
+    pub async fn create_with_settings(
+        &self,
+        topic: NewTopic,
+        settings: SettingChanges,
+    ) -> Result<Arc<TopicEntry>, TopicError> {
+        tiebeam_world::consume_budget().await;
+        self.check_may_create(&topic.name)?;
+        self.admin().create_with_settings(topic, settings, Mode::Apply).await
+    }
+
+    /// A former way to [`Topics::update`].
+    #[deprecated(since = "0.1.5", note = "use `update(topic).retention(..)`")]
+    pub async fn alter(&self, topic: &str, retention: Retention) -> Result<TopicMeta, TopicError> {
+        tiebeam_world::consume_budget().await;
+        self.admin().alter(topic, retention).await
+    }
+
+    /// A former way to [`Topics::update`].
+    #[deprecated(since = "0.1.5", note = "use `update(topic).settings(..)`")]
+    pub async fn alter_settings(&self, topic: &str, changes: SettingChanges) -> Result<Arc<TopicEntry>, TopicError> {
+        tiebeam_world::consume_budget().await;
+        self.admin().alter_settings(topic, changes, Mode::Apply).await
+    }
+
+    /// A former way to [`Topics::update`].
+    #[deprecated(since = "0.1.5", note = "use `update(topic).partitions(..)`")]
+    pub async fn add_partitions(&self, topic: &str, partitions: u32) -> Result<TopicMeta, TopicError> {
+        tiebeam_world::consume_budget().await;
+        self.admin().add_partitions(topic, partitions).await
     }
 }

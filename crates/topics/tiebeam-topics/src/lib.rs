@@ -70,7 +70,7 @@ mod typed;
 pub use client::PartitionRestore;
 pub use client::{
     CommitError, Cursor, GroupError, GroupOffset, GroupStatus, InvalidStart, Page, PartitionStatus, PublishError,
-    ReadError, ReadOptions, Start, TopicStatus, Topics,
+    ReadError, ReadOptions, Start, TopicCreation, TopicStatus, TopicUpdate, Topics,
 };
 #[doc(hidden)]
 pub use client::{HealthSource, ReplicaSet, ReplicaSets};

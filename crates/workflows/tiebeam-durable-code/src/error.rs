@@ -1,6 +1,8 @@
 //! The errors of calls.
 
 use std::convert::Infallible;
+use std::error::Error;
+use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
@@ -8,39 +10,69 @@ use serde::{Deserialize, Serialize};
 ///
 /// The texts name the actor and say what helps.
 // Engines send it, so the order of the variants is part of the wire format.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum DurableError<E = Infallible> {
     /// The method has returned this error.
-    #[error("the actor refused the call: {0:?}")]
     Refused(E),
     /// The method has panicked or exceeded a limit.
-    #[error("{0}")]
     Failed(String),
     /// The key, the arguments or a parameter can't be used.
-    #[error("{0}")]
     Invalid(String),
     /// No code of the actor has the method, or there is no such dead letter.
-    #[error("{0}")]
     NotFound(String),
     /// No code of the actor can read its state, one of its rows or one of its events.
-    #[error("{0}")]
     Unreadable(String),
     /// The idempotency key was used for a call with another method or other arguments.
-    #[error("{0}")]
     KeyReused(String),
     /// The cluster's version is too low for durable actors.
-    #[error("{0}")]
     NeedsUpgrade(String),
     /// Until the timeout, no node had the code, an outbox was full, or the node was overloaded.
-    #[error("{0}")]
     Unavailable(String),
     /// There was no answer until the timeout. The request may have taken effect, or still may.
-    #[error("{0}")]
     NoAnswer(String),
     /// The method has run, but its reply doesn't have the type that the caller expects.
-    #[error("{0}")]
     BadReply(String),
+}
+
+/// The source of a retryable [`DurableError`]. Code that has erased the error's type can't name `E`, but finds this.
+#[doc(hidden)]
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum RetryableCause {
+    /// The source of [`DurableError::Unavailable`].
+    #[error("the request had no effect")]
+    Unavailable,
+    /// The source of [`DurableError::NoAnswer`].
+    #[error("the request may have taken effect")]
+    NoAnswer,
+}
+
+impl<E: fmt::Debug> fmt::Display for DurableError<E> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Refused(error) => write!(f, "the actor refused the call: {error:?}"),
+            Self::Failed(text)
+            | Self::Invalid(text)
+            | Self::NotFound(text)
+            | Self::Unreadable(text)
+            | Self::KeyReused(text)
+            | Self::NeedsUpgrade(text)
+            | Self::Unavailable(text)
+            | Self::NoAnswer(text)
+            | Self::BadReply(text) => f.write_str(text),
+        }
+    }
+}
+
+impl<E: fmt::Debug> Error for DurableError<E> {
+    fn source(&self) -> Option<&(dyn Error + 'static)> {
+        match self {
+            Self::Unavailable(_) => Some(&RetryableCause::Unavailable),
+            Self::NoAnswer(_) => Some(&RetryableCause::NoAnswer),
+            _ => None,
+        }
+    }
 }
 
 impl<E> DurableError<E> {

@@ -78,6 +78,7 @@ const _: () = assert!(
 pub mod __private {
     pub use crate::actor::{Fallible, IsResult, Method, NotResult, Signature, reply, try_reply};
     pub use crate::client::call::ActorRef;
+    pub use crate::error::RetryableCause;
     pub use crate::json::{ArgumentReader, ArgumentWriter, Rejection};
     pub use crate::tx::Envelope;
     pub use serde_json::Value;

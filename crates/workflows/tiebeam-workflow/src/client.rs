@@ -130,10 +130,13 @@ impl StartError {
     }
 }
 
+#[doc(hidden)]
+pub use self::RequestError as WorkflowsError;
+
 /// Describes why a partition gave no answer.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
-pub enum WorkflowsError {
+pub enum RequestError {
     /// The partition gave no answer in time.
     #[error("workflow partition {partition} gave no answer")]
     Client {

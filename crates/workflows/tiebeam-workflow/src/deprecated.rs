@@ -3,8 +3,14 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 
-use crate::{ChildWorkflow, Event, InstanceDetails, RecordedEvent, Wf, Workflows, WorkflowsError};
+use crate::typed::Workflow;
+use crate::{
+    AttemptError, ChildWorkflow, Event, InstanceDetails, RecordedEvent, Retry, Step, StepCall, StepError, TypedStep,
+    Wf, WorkflowError, Workflows, WorkflowsError,
+};
 
 /// Former names in the root of the crate.
 pub(crate) mod root {
@@ -38,6 +44,69 @@ impl Wf {
     #[deprecated(note = "renamed to `set_query_result`")]
     pub async fn set_answer(&self, name: &str, value: impl Into<Bytes>) {
         self.set_query_result(name, value).await;
+    }
+
+    /// A former way to [`Wf::call_with`], without a fingerprint. `work` gets the number of the attempt, from 1.
+    #[deprecated(
+        since = "0.1.5",
+        note = "use `call_with(name, input, work).retry(retry)`; running instances replay unchanged"
+    )]
+    pub async fn run<T, W, F>(&self, name: &str, retry: Retry, mut work: W) -> Result<T, WorkflowError>
+    where
+        T: Serialize + DeserializeOwned,
+        W: FnMut(u32) -> F,
+        F: Future<Output = Result<T, StepError>>,
+    {
+        self.new_step(name).retry(retry).run(|call: StepCall| work(call.attempt)).await
+    }
+
+    /// A former way to [`Wf::call_with`], without a fingerprint.
+    #[deprecated(
+        since = "0.1.5",
+        note = "use `call_with(name, input, work)`; if the step has `.args(..)`, keep it for running instances with `patched`"
+    )]
+    pub fn step(&self, name: &str) -> Step {
+        self.new_step(name)
+    }
+
+    /// A former way to [`Wf::call_with`], without a fingerprint.
+    #[deprecated(since = "0.1.5", note = "use `call_with(name, input, work)`; running instances replay unchanged")]
+    pub fn call<'a, T, W, F>(&self, name: &str, work: W) -> TypedStep<'a, T>
+    where
+        T: Serialize + DeserializeOwned + Send + 'a,
+        W: FnOnce(StepCall) -> F + Clone + Send + 'a,
+        F: Future<Output = Result<T, AttemptError>> + Send + 'a,
+    {
+        self.typed_step(name, work)
+    }
+
+    /// A former way to [`Wf::call_child`], without a fingerprint.
+    #[deprecated(since = "0.1.5", note = "use `call_child`; running instances replay unchanged")]
+    pub async fn run_child<I, O>(&self, workflow: &Workflow<I, O>, input: &I) -> Result<O, WorkflowError>
+    where
+        I: Serialize,
+        O: DeserializeOwned,
+    {
+        self.typed_child(workflow, input, Bytes::new()).await
+    }
+
+    /// A former way to [`Wf::call_child_bytes`], without a fingerprint.
+    #[deprecated(
+        since = "0.1.5",
+        note = "use `call_child`, which names the step after the workflow, or `call_child_bytes`, with which running \
+                instances replay unchanged"
+    )]
+    pub async fn child(&self, name: &str, child: ChildWorkflow) -> Result<Bytes, WorkflowError> {
+        self.child_step(name, child, Bytes::new()).await
+    }
+
+    /// Former name of `receive_bytes`.
+    #[deprecated(
+        since = "0.1.5",
+        note = "use `receive` for JSON, or `receive_bytes`; running instances replay unchanged"
+    )]
+    pub async fn signal(&self, name: &str) -> Bytes {
+        self.receive_bytes(name).await
     }
 }
 

@@ -71,7 +71,8 @@ pub use child::ChildWorkflow;
 pub use client::awaited::Awaited;
 pub use client::{
     BulkAction, BulkOutcome, DeployError, Deployed, ForkError, NewInstance, OperateError, Replaced, Replacement,
-    ReplacementKeys, StartDeployedError, StartError, Started, TakenTask, Workflows, WorkflowsError, partition_of,
+    ReplacementKeys, RequestError, StartDeployedError, StartError, Started, TakenTask, Workflows, WorkflowsError,
+    partition_of,
 };
 #[doc(hidden)]
 pub use client::{ClaimedTask, StartSignal, WorkflowKind};

@@ -18,7 +18,7 @@ pub enum StepError {
     Permanent(String),
 }
 
-/// A [`StepError`] into which `?` converts any error, for the work of [`Wf::call`](crate::Wf::call).
+/// A [`StepError`] into which `?` converts any error, for the work of [`Wf::call_with`](crate::Wf::call_with).
 ///
 /// An ordinary error is transient: the step is retried, and may have had an effect. Use [`AttemptError::permanent`] or
 /// [`Permanent::permanent`] if another attempt is pointless. The history shows the error and its sources as text.

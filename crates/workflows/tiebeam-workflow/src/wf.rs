@@ -38,7 +38,7 @@ use self::state::InputCheck;
 pub(crate) use self::state::Purpose;
 pub use self::step::{Step, StepCall};
 pub(crate) use self::wait::query_result_step;
-use crate::retry::{Retry, StepError, WorkflowError};
+use crate::retry::WorkflowError;
 use crate::typed::json;
 
 /// How the error begins with which code fails an instance whose input it can't read. Leaders recognise this text in the
@@ -72,21 +72,8 @@ impl Wf {
         self.run.id()
     }
 
-    /// Runs a step without a compensation. `work` gets the number of the attempt, from 1.
-    ///
-    /// # Errors
-    /// As [`Step::run`].
-    pub async fn run<T, W, F>(&self, name: &str, retry: Retry, mut work: W) -> Result<T, WorkflowError>
-    where
-        T: Serialize + DeserializeOwned,
-        W: FnMut(u32) -> F,
-        F: Future<Output = Result<T, StepError>>,
-    {
-        self.step(name).retry(retry).run(|call: StepCall| work(call.attempt)).await
-    }
-
     /// Describes a step; nothing happens before [`Step::run`].
-    pub fn step(&self, name: &str) -> Step {
+    pub(crate) fn new_step(&self, name: &str) -> Step {
         Step::new(Arc::clone(&self.run), name.to_owned())
     }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::{Context, ensure};
 use bytes::Bytes;
 use tiebeam_node::topics::batch::Record;
-use tiebeam_node::topics::catalog::{NewTopic, Retention};
+use tiebeam_node::topics::catalog::Retention;
 use tiebeam_node::topics::producer::ProducerConfig;
 use tiebeam_testkit::nodes::{self, Nodes, Signal};
 
@@ -32,8 +32,7 @@ pub(crate) async fn measure(folder: &Path, gigabytes: u64) -> anyhow::Result<()>
     let (handle, topics) = (local_node.handle(), local_node.handle().topics());
     let create = async |name: &str, max_bytes| {
         let retention = Retention { max_bytes, ..Retention::default() };
-        let new = NewTopic { name: name.to_owned(), partitions: 1, replicas: Some(1), retention };
-        let partition = topics.create_with(new).await?.partitions.remove(0);
+        let partition = topics.create(name, 1).replicas(1).retention(retention).await?.partitions.remove(0);
         anyhow::Ok((partition, handle.producer(name, "restart", ProducerConfig::default()).await?))
     };
     let ((long, to_long), (short, to_short)) = (create("long", None).await?, create("short", Some(SHORT_BYTES)).await?);

@@ -10,7 +10,7 @@ use anyhow::{Context, ensure};
 use bytes::Bytes;
 use comfy_table::{Table, presets};
 use tiebeam_node::topics::batch::{BatchBuilder, Record};
-use tiebeam_node::topics::catalog::{NewTopic, PartitionMeta, Retention};
+use tiebeam_node::topics::catalog::{PartitionMeta, Retention};
 use tiebeam_node::topics::partition::AppendReply;
 use tiebeam_node::topics::producer::ProducerConfig;
 use tiebeam_node::topics::{Start, Topics};
@@ -49,8 +49,7 @@ pub(crate) async fn measure(folder: &Path, gigabytes: u64) -> anyhow::Result<()>
     let local_node = nodes::start(&nodes.observer(), Vec::new()).await?;
     let topics = local_node.handle().topics();
     let retention = Retention { max_bytes: Some(KEPT_BYTES), ..Retention::default() };
-    let new = NewTopic { name: TOPIC.to_owned(), partitions: 1, replicas: Some(1), retention };
-    let partition = topics.create_with(new).await?.partitions.remove(0);
+    let partition = topics.create(TOPIC, 1).replicas(1).retention(retention).await?.partitions.remove(0);
     let producer = local_node.handle().producer(TOPIC, "retention", ProducerConfig::default()).await?;
 
     let mut table = Table::new();

@@ -15,7 +15,7 @@ use crate::probe::{Note, Probe, probe, settle, system};
 /// Far more than any budget. The loops end, so that a test fails instead of hanging.
 const REPETITIONS: u32 = 2_000;
 
-const OFFER: Offer<Agent<u32>, u32> = Offer::new("agent");
+const OFFER: Offer<Agent<u32>, u32> = Offer::checked("agent");
 
 /// Returns a loop over each operation, with the operation's source text.
 async fn loops(system: &System) -> Vec<(&'static str, BoxFuture<'static, ()>)> {

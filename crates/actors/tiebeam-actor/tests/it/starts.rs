@@ -36,7 +36,7 @@ enum Behaviour {
 #[derive(Serialize, Deserialize)]
 struct GetBehaviour;
 
-const CHILD: Offer<Child, Behaviour> = Offer::new("child");
+const CHILD: Offer<Child, Behaviour> = Offer::checked("child");
 const REMOTE: NodeId = NodeId(2);
 
 impl Actor for Child {
@@ -118,7 +118,7 @@ async fn offered_actor_starts_from_json() {
 
 #[tokio::test(start_paused = true)]
 async fn spawn_errors_name_the_cause_and_the_node() {
-    const OTHER: Offer<Child, String> = Offer::new("child");
+    const OTHER: Offer<Child, String> = Offer::checked("child");
     let pair = pair_with_offer();
     let start = async |behaviour| pair.local.spawn_on(REMOTE, &CHILD, behaviour).await.unwrap_err().to_string();
     assert_eq!(start(Behaviour::FailsInit).await, "actor did not start on node n2: init failed");

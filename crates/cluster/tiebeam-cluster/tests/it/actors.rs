@@ -196,7 +196,7 @@ async fn loss_of_a_node_ends_links_monitors_and_calls_once() {
     assert_eq!(recording, [("down", ExitReason::NoConnection), ("exit", ExitReason::NoConnection)]);
 }
 
-const LEDGER: Offer<Ledger, ()> = Offer::new("ledger");
+const LEDGER: Offer<Ledger, ()> = Offer::checked("ledger");
 
 #[tokio::test(flavor = "multi_thread")]
 async fn actor_is_started_found_and_stopped_on_another_node() {

@@ -1,4 +1,5 @@
 //! Tests which types of messages cross nodes, and what happens if the types of two nodes differ.
+#![expect(deprecated, reason = "functions and offers that are declared with `new` must keep working")]
 
 use std::collections::BTreeMap;
 use std::marker::PhantomData;

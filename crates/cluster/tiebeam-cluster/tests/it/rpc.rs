@@ -9,11 +9,11 @@ use tokio::sync::Notify;
 
 use crate::host::{Host, WAIT, all_joined, config, soon};
 
-const ADD: Function<(u32, u32), u32> = Function::new("math.add");
-const WHO: Function<(), String> = Function::new("who");
-const PANIC: Function<u8, ()> = Function::new("panic");
-const FOREVER: Function<(), ()> = Function::new("forever");
-const MISSING: Function<(), ()> = Function::new("missing");
+const ADD: Function<(u32, u32), u32> = Function::checked("math.add");
+const WHO: Function<(), String> = Function::checked("who");
+const PANIC: Function<u8, ()> = Function::checked("panic");
+const FOREVER: Function<(), ()> = Function::checked("forever");
+const MISSING: Function<(), ()> = Function::checked("missing");
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -43,7 +43,7 @@ async fn functions_are_called_by_name_and_fail_like_erpc() {
         assert_eq!(rpc.call(node, &PANIC, &9, TIMEOUT).await, Err(RpcError::Panicked("no 9".into())));
         let function = "missing".to_owned();
         assert_eq!(rpc.call(node, &MISSING, &(), TIMEOUT).await, Err(RpcError::NoFunction { node, function }));
-        let other_types = Function::<u8, u32>::new("math.add");
+        let other_types = Function::<u8, u32>::checked("math.add");
         let wrong = rpc.call(node, &other_types, &1, TIMEOUT).await;
         assert_eq!(wrong, Err(RpcError::Incompatible("math.add".into())));
         let late = rpc.call(node, &FOREVER, &(), Duration::from_millis(50)).await;
@@ -75,7 +75,7 @@ async fn multicall_has_a_result_for_each_node() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn cast_does_not_wait_for_the_result_and_its_panic_is_contained() {
-    const NOTE: Function<u8, ()> = Function::new("note");
+    const NOTE: Function<u8, ()> = Function::checked("note");
     let (one, two) = pair().await;
     let has_run = Arc::new(Notify::new());
     let go = Arc::new(Notify::new());

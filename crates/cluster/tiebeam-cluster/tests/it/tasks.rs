@@ -12,10 +12,10 @@ use tokio::sync::Semaphore;
 
 use crate::host::{Host, WAIT, all_joined, config, soon};
 
-const WHERE: Function<u64, (u64, u64)> = Function::new("where");
-const PANIC: Function<(), ()> = Function::new("panic");
-const FOREVER: Function<(), ()> = Function::new("forever");
-const GATED: Function<u64, u64> = Function::new("gated");
+const WHERE: Function<u64, (u64, u64)> = Function::checked("where");
+const PANIC: Function<(), ()> = Function::checked("panic");
+const FOREVER: Function<(), ()> = Function::checked("forever");
+const GATED: Function<u64, u64> = Function::checked("gated");
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -54,7 +54,7 @@ async fn task_runs_on_the_selected_node_and_its_outcome_is_reported() {
     assert_eq!(tasks.run(on_two, &PANIC, &(), TIMEOUT).await, panicked);
     let late = tasks.run(on_two, &FOREVER, &(), Duration::from_millis(50)).await;
     assert_eq!(late, Err(RemoteTaskError::Timeout(NodeId(2))));
-    let wrong = Function::<String, u8>::new("where");
+    let wrong = Function::<String, u8>::checked("where");
     let wrong = tasks.run(on_two, &wrong, &"x".to_owned(), TIMEOUT).await;
     assert_eq!(wrong, Err(RemoteTaskError::Incompatible("where".into())));
     assert_eq!(

@@ -1,3 +1,5 @@
+#![expect(deprecated, reason = "the former ways to create and change topics must keep working")]
+
 use std::ops::Range;
 
 use lapin::BasicProperties;

@@ -39,6 +39,8 @@ crate::operations! {
     }
 
     /// Sets the number of replicas of each partition of a topic, and returns the topic as it will be.
+    ///
+    /// Prefer `POST /api/topics/{topic}/update`, which makes any change of a topic.
     SetTopicReplicas: PUT "/api/topics/{topic}/replicas" -> Json<TopicView> {
         role: Operator,
         path {

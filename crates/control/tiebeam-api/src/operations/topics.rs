@@ -37,6 +37,8 @@ crate::operations! {
     }
 
     /// Replaces all retention limits of a topic, or adds partitions.
+    ///
+    /// Prefer `POST /api/topics/{topic}/update`, which makes any change of a topic.
     AlterTopic: PATCH "/api/topics/{topic}" -> Json<TopicView> {
         role: Operator,
         path {
@@ -73,6 +75,8 @@ crate::operations! {
     }
 
     /// Changes some settings of a topic, and returns all. If one is refused, none is changed.
+    ///
+    /// Prefer `POST /api/topics/{topic}/update`, which makes any change of a topic.
     AlterTopicSettings: PATCH "/api/topics/{topic}/settings" -> Json<Vec<TopicSettingView>> {
         role: Operator,
         path {

@@ -56,13 +56,13 @@ impl Operator {
     }
 
     pub(super) async fn alter_source(self, link: Link, changes: SettingChanges) -> anyhow::Result<()> {
-        self.topics().alter_settings(&link.source(), changes).await?;
+        self.topics().update(&link.source()).settings(changes).await?;
         Ok(())
     }
 
     pub(super) async fn add_partition(self, link: Link) -> anyhow::Result<()> {
         let count = self.topics().find_latest(&link.source()).await?.partitions.len();
-        self.topics().add_partitions(&link.source(), u32::try_from(count)? + 1).await?;
+        self.topics().update(&link.source()).partitions(u32::try_from(count)? + 1).await?;
         Ok(())
     }
 

@@ -74,7 +74,7 @@ pub(super) fn signalled_id(link: Link, item: Item) -> String {
 /// nobody sends them again.
 async fn signalled(client: Client, wf: Wf, input: Input) -> Result<(), WorkflowError> {
     approve(client.clone(), wf.clone(), input).await?;
-    let payload = wf.signal(SIGNAL).await;
+    let payload = wf.receive_bytes(SIGNAL).await;
     deliver(client, wf, decode(&payload)?).await
 }
 

@@ -12,7 +12,6 @@ use std::time::Duration;
 use tiebeam_history::transfers::{self, Transfer};
 use tiebeam_node::Handle;
 use tiebeam_node::durable::DurableCode;
-use tiebeam_topics::catalog::{NewTopic, Retention};
 use tiebeam_wire::NodeId;
 use tiebeam_world::lock;
 
@@ -83,13 +82,7 @@ impl Bank {
     }
 
     async fn audit(self, node_ctx: NodeContext, handle: Handle) {
-        let topic = NewTopic {
-            name: bank::TOPIC.to_owned(),
-            partitions: 3,
-            replicas: Some(3),
-            retention: Retention::default(),
-        };
-        while handle.topics().create_with(topic.clone()).await.is_err() {
+        while handle.topics().create(bank::TOPIC, 3).replicas(3).await.is_err() {
             tiebeam_world::sleep(Duration::from_millis(500)).await;
         }
 

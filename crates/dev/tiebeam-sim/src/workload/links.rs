@@ -36,7 +36,7 @@ const PENDING_NANOS_MAX: u64 = 15_000_000_000;
 /// The largest number of children that a watcher has at once.
 const CHILDREN_MAX: usize = 16;
 const NAME: &str = "starter";
-const CHILD: Offer<Child, StartChild> = Offer::new("child");
+const CHILD: Offer<Child, StartChild> = Offer::checked("child");
 /// The lifetime of a child that is to be stopped early, in milliseconds.
 const LONG_LIFETIME_MS: u64 = 30_000;
 /// How long a child may run whose watcher doesn't know of it, in nanoseconds: until the connection is considered lost.

@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use futures::future::join5;
 use tiebeam_node::{ConsumerSpec, Handle};
-use tiebeam_topics::catalog::{NewTopic, Retention, TopicMeta};
+use tiebeam_topics::catalog::{Retention, TopicMeta};
 use tiebeam_topics::settings::SettingChanges;
 use tiebeam_wire::NodeId;
 
@@ -76,9 +76,8 @@ impl Topics {
 /// Creates a topic, as all nodes do at the same time.
 async fn create(handle: &Handle, topic: Topic) -> TopicMeta {
     let retention = Retention { max_age_ms: (topic == EVENTS).then_some(AGE_MS_MAX), ..Retention::default() };
-    let new = NewTopic { name: topic.name.to_owned(), partitions: topic.partitions, replicas: Some(3), retention };
     loop {
-        match handle.topics().create_with(new.clone()).await {
+        match handle.topics().create(topic.name, topic.partitions).replicas(3).retention(retention).await {
             Ok(meta) => return meta,
             Err(_) => tiebeam_world::sleep(Duration::from_millis(500)).await,
         }
@@ -88,7 +87,7 @@ async fn create(handle: &Handle, topic: Topic) -> TopicMeta {
 /// Makes the replicas move their records to segments all the time. This needs the newest cluster version.
 async fn use_small_segments(handle: Handle, topic: Topic) {
     let changes = SettingChanges::new().set("segment.bytes", 4_096).set("segment.ms", pick(&[500, 5_000]));
-    while handle.topics().alter_settings(topic.name, changes.clone()).await.is_err() {
+    while handle.topics().update(topic.name).settings(changes.clone()).await.is_err() {
         tiebeam_world::sleep(Duration::from_secs(1)).await;
     }
 }

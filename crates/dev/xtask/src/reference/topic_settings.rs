@@ -15,7 +15,7 @@ A request changes all settings that it names, or none.
 
 ```sh
 tiebeam topic create prices --set cleanup.policy=compact,delete --set retention.ms=30d
-curl -X PATCH 127.0.0.1:4000/api/topics/prices/settings -d '{\"segment.ms\": 60000, \"retention.ms\": null}'
+curl 127.0.0.1:4000/api/topics/prices/update -d '{\"settings\": {\"segment.ms\": 60000, \"retention.ms\": null}}'
 kafka-configs.sh --bootstrap-server 127.0.0.1:9092 --topic prices --alter --add-config segment.ms=60000
 ```
 

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use tiebeam_node::Handle;
 use tiebeam_node::wire::codec;
-use tiebeam_node::workflow::{Backoff, NewInstance, Registry, Retry, StepCall, StepError, Wf, WorkflowError};
+use tiebeam_node::workflow::{AttemptError, Backoff, NewInstance, Registry, Retry, StepCall, Wf, WorkflowError};
 
 use super::inventory::{self, Release, Reserve};
 use crate::flights::Flight;
@@ -68,35 +68,38 @@ async fn rebook(wf: Wf, input: Bytes, inventory: inventory::Client) -> Result<By
         codec::decode(VERSION, &input).map_err(|e| WorkflowError::abort(format!("input can't be decoded: {e}")))?;
     let line = cancelled.line;
 
-    let alternative: String = wf.run("find", RETRY, |_| async { Ok(next_day(&cancelled)) }).await?;
+    let find = wf.call_with("find", &cancelled, async |_, cancelled| Ok(next_day(cancelled)));
+    let alternative = find.retry(RETRY).await?;
 
-    let undo = inventory.clone();
-    let reserve = wf.step("reserve").retry(RETRY).compensate(move |key| {
-        let inventory = undo.clone();
-        async move { inventory.call(Release { key }).await }
-    });
-    let seat: String = reserve
-        .run(|call: StepCall| {
-            let inventory = &inventory;
-            let flight = alternative.clone();
-            async move {
-                if fails_twice(line) && call.attempt <= 2 {
-                    return Err(StepError::Transient("no seat map yet".to_owned()));
-                }
-                inventory.call(Reserve { key: call.key, flight }).await
-            }
-        })
+    let undo_inventory = inventory.clone();
+    let seat = wf
+        .call_with("reserve", (line, alternative), |call, (line, flight)| reserve(&inventory, call, line, flight))
+        .retry(RETRY)
+        .compensate(async move |undo| Ok(undo_inventory.call(Release { key: undo.key }).await?))
         .await?;
 
-    let notify = |_| async {
-        if fails_permanently(line) {
-            Err(StepError::Permanent("passenger can't be reached".to_owned()))
-        } else {
-            Ok(())
-        }
-    };
-    wf.run("notify", RETRY, notify).await?;
+    wf.call_with("notify", line, async |_, line| notify(line)).retry(RETRY).await?;
     Ok(Bytes::from(seat))
+}
+
+/// Reserves a seat on `flight`, and returns it.
+async fn reserve(
+    inventory: &inventory::Client,
+    call: StepCall,
+    line: u64,
+    flight: String,
+) -> Result<String, AttemptError> {
+    if fails_twice(line) && call.attempt <= 2 {
+        return Err("no seat map yet".into());
+    }
+    Ok(inventory.call(Reserve { key: call.key, flight }).await?)
+}
+
+fn notify(line: u64) -> Result<(), AttemptError> {
+    if fails_permanently(line) {
+        return Err(AttemptError::permanent("passenger can't be reached"));
+    }
+    Ok(())
 }
 
 /// Returns the same flight on the next day.

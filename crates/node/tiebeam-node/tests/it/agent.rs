@@ -110,7 +110,7 @@ async fn http_program_is_registered_only_while_it_passes_its_check() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn offered_actor_gets_its_number_and_is_registered_as_itself() {
-    const CART: Offer<Agent<(u32, String)>, (u32, String)> = Offer::new("cart");
+    const CART: Offer<Agent<(u32, String)>, (u32, String)> = Offer::checked("cart");
     let cluster = AgentCluster::start(1).await;
     let edge = cluster.edges[0].handle();
     edge.system().offer(&CART, |args| args);
@@ -148,7 +148,7 @@ impl Handler<()> for Stuck {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn mailbox_busyness_and_cpu_of_instances_reach_the_autoscaler() {
     let cluster = AgentCluster::start(1).await;
-    cluster.edges[0].handle().system().offer(&Offer::<Stuck, ()>::new("stuck"), |()| ());
+    cluster.edges[0].handle().system().offer(&Offer::<Stuck, ()>::checked("stuck"), |()| ());
     let scaled = |name, by, mut changes: Value| {
         changes["name"] = json!(name);
         changes["scale"] = json!({ "min": 1, "max": 2, "by": by, "target": 2 });

@@ -156,7 +156,7 @@ async fn changes_of_topics_without_an_observer_are_recorded_later() {
     system.exit(find("cluster-events"), ExitReason::Kill);
     system.wait(find("cluster-events")).await;
 
-    topics.add_partitions("grows", 2).await.unwrap();
+    topics.update("grows").partitions(2).await.unwrap();
     topics.delete("goes").await.unwrap();
     topics.create("new", 1).await.unwrap();
     kv.put("key", "value").await.unwrap();

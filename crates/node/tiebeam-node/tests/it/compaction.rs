@@ -1,4 +1,5 @@
 //! Tests topics that keep only the last record of each key.
+#![expect(deprecated, reason = "the former ways to create and change topics must keep working")]
 
 use std::collections::BTreeMap;
 use std::time::Duration;

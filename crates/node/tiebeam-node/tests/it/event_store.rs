@@ -14,7 +14,6 @@ use tiebeam_node::topics::batch::Record;
 use tiebeam_node::topics::catalog::Retention;
 use tiebeam_node::topics::group::dead_letter_topic;
 use tiebeam_node::topics::producer::ProducerConfig;
-use tiebeam_node::topics::settings::SettingChanges;
 use tiebeam_testkit::{http_body, http_request_async, http_status, lay_out, load_config, start_node};
 use tiebeam_world::{sleep, timeout};
 
@@ -140,8 +139,8 @@ async fn bad_requests_are_refused_and_the_topics_are_internal() {
             node.handle().producer(topic, "forger", ProducerConfig::default()).await.unwrap_err().to_string(),
             topics.create(topic, 1).await.unwrap_err().to_string(),
             topics.delete(topic).await.unwrap_err().to_string(),
-            topics.add_partitions(topic, 2).await.unwrap_err().to_string(),
-            topics.alter_settings(topic, SettingChanges::new().set("when.full", "halt")).await.unwrap_err().to_string(),
+            topics.update(topic).partitions(2).await.unwrap_err().to_string(),
+            topics.update(topic).set("when.full", "halt").await.unwrap_err().to_string(),
         ];
         assert!(refusals.iter().all(|refusal| refusal.contains("is internal")), "{refusals:?}");
     }
@@ -151,7 +150,7 @@ async fn bad_requests_are_refused_and_the_topics_are_internal() {
         topics.publish(topic, Record::new("mine")).await.unwrap();
     }
     assert!(topics.create("tiebeam:events:other", 1).await.is_err());
-    topics.alter(USER_TOPIC, Retention { max_age_ms: Some(1), ..Retention::default() }).await.unwrap();
+    topics.update(USER_TOPIC).retention(Retention { max_age_ms: Some(1), ..Retention::default() }).await.unwrap();
     let expiry = async {
         while !events.query(ListEvents::new().kind("a,large").limit(1)).await.unwrap().events.is_empty() {
             sleep(Duration::from_millis(100)).await;

@@ -81,7 +81,7 @@ async fn retention_reports_readers_without_a_position_and_waits_for_named_ones()
     let first = topics.create("orders", 1).await.unwrap().partitions.remove(0);
     commit(topics, &first, "stopped", 0).await;
     topics.queue("orders", "jobs").create(QueueOptions::default()).await.unwrap();
-    let added = topics.add_partitions("orders", 2).await.unwrap().partitions.remove(1);
+    let added = topics.update("orders").partitions(2).await.unwrap().partitions.remove(1);
     let member = topics.consume("orders", "member", |_| pending()).await.unwrap();
     let processor = Arc::new(|_: &TopicPartition| BoxProcessor::new(Stuck));
     let flow = ConsumerSpec { name: "flow".to_owned(), topic: "orders".to_owned(), processor };
@@ -90,7 +90,7 @@ async fn retention_reports_readers_without_a_position_and_waits_for_named_ones()
     commit(topics, &added, "named", 4).await;
 
     let limits = SettingChanges::new().set("retention.ms", 0).set("retention.readers", "named");
-    topics.alter_settings("orders", limits).await.unwrap();
+    topics.update("orders").settings(limits).await.unwrap();
     until_kept(topics, &added, 4, 10).await;
     let expected = ["group flow", "group member", "group stopped", "queue jobs"].map(|of| format!("1: {of} 4 [0..4]"));
     assert_eq!(losses(topics, "orders").await, expected);
@@ -157,7 +157,7 @@ async fn compacted_records_are_no_loss_but_dead_letters_that_expire_unread_are()
     let record = Record { key: Some("ada".into()), ..Record::new("a") };
     topics.publish_all(TOPIC, vec![(None, record); 10]).await.unwrap();
     let compact = SettingChanges::new().set("cleanup.policy", "compact,delete").set("max.compaction.lag.ms", 1);
-    topics.alter_settings(TOPIC, compact).await.unwrap();
+    topics.update(TOPIC).settings(compact).await.unwrap();
     let cursor = Cursor([(0, Offset::ZERO)].into());
     let compacted = async {
         while topics.read(TOPIC, &cursor, &ReadOptions::default()).await.unwrap().records.len() > 1 {
@@ -167,7 +167,7 @@ async fn compacted_records_are_no_loss_but_dead_letters_that_expire_unread_are()
     timeout(TIMEOUT, compacted).await.unwrap();
     assert_eq!(topics.losses(TOPIC).await.unwrap(), []);
 
-    topics.alter_settings(TOPIC, SettingChanges::new().set("retention.ms", 0)).await.unwrap();
+    topics.update(TOPIC).set("retention.ms", 0).await.unwrap();
     until_kept(topics, &partition, 10, 10).await;
     assert_eq!(losses(topics, TOPIC).await, [format!("0: redrive {TOPIC} 1 [9..10]")]);
     node.stop().await;
@@ -241,7 +241,7 @@ async fn readers_that_never_committed_are_problems_before_retention_overtakes_th
     let timestamp_ms = node.handle().cluster().clock().now_ms() - 9_000_000;
     topics.publish("orders", Record { timestamp_ms, ..Record::new("a") }).await.unwrap();
     for (age_ms, expected) in [(10_000_000, &["orders/flow", "orders/queue:jobs"][..]), (20_000_000, &[])] {
-        topics.alter_settings("orders", SettingChanges::new().set("retention.ms", age_ms)).await.unwrap();
+        topics.update("orders").set("retention.ms", age_ms).await.unwrap();
         let is_listed = async || {
             let list = node.problems().await;
             let near = list.problems.iter().filter(|problem| problem.kind == "backlog_near_retention");

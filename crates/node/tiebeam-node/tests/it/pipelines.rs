@@ -9,7 +9,6 @@ use tiebeam_node::actor::ExitReason;
 use tiebeam_node::pipelines::{TopicFlow, TopicSpill, from_topic, to_topic};
 use tiebeam_node::topics::batch::Record;
 use tiebeam_node::topics::group::{ConsumeOptions, Delivery};
-use tiebeam_node::topics::settings::SettingChanges;
 use tiebeam_node::topics::{ReadOptions, Start, Topics};
 use tiebeam_pipeline::flow::Window;
 use tiebeam_pipeline::{
@@ -298,10 +297,7 @@ async fn flow_goes_on_after_a_timestamp_that_its_target_refuses() {
     let topics = node.handle().topics();
     topics.create("source", 1).await.unwrap();
     topics.create("copies", 1).await.unwrap();
-    topics
-        .alter_settings("copies", SettingChanges::new().set("message.timestamp.before.max.ms", 60_000))
-        .await
-        .unwrap();
+    topics.update("copies").set("message.timestamp.before.max.ms", 60_000).await.unwrap();
     for record in [Record { timestamp_ms: 7, ..Record::new("old") }, Record::new("fresh")] {
         topics.publish("source", record).await.unwrap();
     }

@@ -1,4 +1,5 @@
 //! Runs workers of queues within a node.
+#![expect(deprecated, reason = "the former ways to create and change topics must keep working")]
 
 use std::sync::mpsc::sync_channel;
 use std::time::Duration;

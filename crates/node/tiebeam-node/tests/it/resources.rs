@@ -19,7 +19,7 @@ use crate::kafka::client::{Client, batch, create};
 use crate::site;
 
 const COUNTER: Offer<Agent<u64>, u64> = Offer::checked("counter");
-const DOUBLE: Function<u64, u64> = Function::new("double");
+const DOUBLE: Function<u64, u64> = Function::checked("double");
 const CORE: NodeId = NodeId(1);
 const LONG: Duration = Duration::from_secs(60);
 

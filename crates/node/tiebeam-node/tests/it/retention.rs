@@ -1,4 +1,5 @@
 //! Tests what deletes records: the limits of topics, and their deletion.
+#![expect(deprecated, reason = "the former ways to create and change topics must keep working")]
 
 use std::time::Duration;
 
@@ -46,7 +47,7 @@ async fn limit_that_was_raised_deletes_no_later_record() {
     publish_4_mb(topics).await;
     wait_until_trimmed(topics, &partition).await;
 
-    topics.alter(TOPIC, size(10_000_000_000)).await.unwrap();
+    topics.update(TOPIC).retention(size(10_000_000_000)).await.unwrap();
     let raised_at = topics.extent(&partition).await.unwrap().end;
     publish_4_mb(topics).await;
     // The node checks its partitions each second.

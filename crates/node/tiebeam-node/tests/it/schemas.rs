@@ -183,7 +183,7 @@ async fn each_kind_of_writer_refuses_records_that_do_not_match() {
     let topics = node.handle().topics();
     topics.create("orders", 1).await.unwrap();
     let validation = SettingChanges::new().set("confluent.value.schema.validation", "true");
-    topics.alter_settings("orders", validation).await.unwrap();
+    topics.update("orders").settings(validation).await.unwrap();
     register(&node, "orders-value", ORDER).await;
     register(&node, "other-value", &ORDER.replace("Order", "Other")).await;
     let producer = node.handle().producer("orders", "shop", ProducerConfig::default()).await.unwrap();

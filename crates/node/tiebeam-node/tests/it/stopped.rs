@@ -16,7 +16,7 @@ use tiebeam_node::wire::NodeId;
 const REPETITIONS: u32 = 2_000;
 
 const SECOND: Duration = Duration::from_secs(1);
-const FUNCTION: Function<(), ()> = Function::new("function");
+const FUNCTION: Function<(), ()> = Function::checked("function");
 const KIND: Kind<Idle> = Kind::new("idle");
 
 struct Idle;

@@ -1,4 +1,5 @@
 //! Tests topics that halt at their limit, and topics in memory.
+#![expect(deprecated, reason = "the former ways to create and change topics must keep working")]
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -68,7 +69,7 @@ async fn halted_partition_refuses_records_until_its_limit_is_raised() {
     assert_eq!(values(topics, 0).await.len(), 1, "the first record is still read, and fills its page");
     assert!(scrape_metrics(node.http()).contains("\ntiebeam_topics_halted_partitions 1\n"));
 
-    topics.alter_settings(TOPIC, SettingChanges::new().set("retention.bytes", "9000000")).await.unwrap();
+    topics.update(TOPIC).set("retention.bytes", "9000000").await.unwrap();
     until("a record is accepted", async || publish(0, "later").await.is_ok()).await;
     assert_eq!(values(topics, 2).await, ["later"]);
     node.stop().await;
@@ -93,7 +94,7 @@ async fn memory_is_bounded_and_used_again() {
     };
     assert!(refusal.contains("memory for topics of node 1 has only its reserve left"), "{refusal}");
 
-    topics.alter_settings(TOPIC, SettingChanges::new().set("retention.bytes", "2000000")).await.unwrap();
+    topics.update(TOPIC).set("retention.bytes", "2000000").await.unwrap();
     for _ in 0..70 {
         until("a record is accepted", async || publish().await.is_ok()).await;
     }

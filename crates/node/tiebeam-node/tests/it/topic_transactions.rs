@@ -1,4 +1,5 @@
 //! Tests the transactions of programs, and what each kind of reader gets of them.
+#![expect(deprecated, reason = "the former ways to create and change topics must keep working")]
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,5 @@
 //! Tests durable actors together with workflows, in the test kit.
+#![expect(deprecated, reason = "the former ways to run steps and children must keep working")]
 
 use std::collections::HashSet;
 use std::time::Duration;

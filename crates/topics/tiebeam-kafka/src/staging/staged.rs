@@ -8,7 +8,7 @@ use kafka_protocol::ResponseError;
 use tiebeam_topics::batch::{
     BATCH_BYTES_MAX, BatchBuilder, EncodedBatch, LARGE_BATCH_BYTES_MAX, Record, RecordBatch, STORED_BATCH_BYTES_MAX,
 };
-use tiebeam_topics::catalog::{NewTopic, PartitionMeta, Retention, TopicError};
+use tiebeam_topics::catalog::{PartitionMeta, Retention, TopicError};
 use tiebeam_topics::fetch::FetchClient;
 use tiebeam_topics::internal::{InternalTopic, Owner};
 use tiebeam_topics::partition::{AppendReply, Full};
@@ -166,9 +166,9 @@ impl Broker {
         let topic = match self.topics.find(TOPIC).await {
             Err(TopicError::NotFound(_)) => {
                 let retention = Retention { max_age_ms: Some(RETENTION_MS), ..Retention::default() };
-                let new = NewTopic { name: TOPIC.to_owned(), partitions: PARTITIONS, replicas: None, retention };
                 let topics = self.topics.acting_for(Owner::Kafka);
-                let created = topics.create_with(new).await.map_err(|error| code_of(&error))?;
+                let created =
+                    topics.create(TOPIC, PARTITIONS).retention(retention).await.map_err(|error| code_of(&error))?;
                 self.wait_until_open(&created).await;
                 Ok(created)
             }

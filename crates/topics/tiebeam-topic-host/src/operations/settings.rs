@@ -7,7 +7,7 @@ use tiebeam_admin::{Call, Problem};
 use tiebeam_api::operations::{AlterTopicSettings, GetTopicSettings};
 use tiebeam_api::{TopicPreset, TopicSettingView};
 use tiebeam_topics::Topics;
-use tiebeam_topics::catalog::Retention;
+use tiebeam_topics::catalog::{Mode, Retention};
 use tiebeam_topics::settings::{Preset, SETTINGS, Setting, SettingChanges, TopicConfig};
 
 use super::access::check_may_alter;
@@ -27,7 +27,7 @@ pub(super) async fn alter(
     let compact = request.compact.unwrap_or_default();
     let limits = Retention { max_bytes: request.max_bytes, max_age_ms: request.max_age_ms, compact };
     let changes = of_preset(request.preset).add_retention(limits).then(of_values(request.settings));
-    let entry = topics.alter_settings(&request.topic, changes).await.map_err(topic_problem)?;
+    let entry = topics.admin().alter_settings(&request.topic, changes, Mode::Apply).await.map_err(topic_problem)?;
     Ok(views(&entry.config))
 }
 

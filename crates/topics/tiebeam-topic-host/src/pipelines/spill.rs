@@ -9,7 +9,7 @@ use serde::de::DeserializeOwned;
 use tiebeam_pipeline::{BoxError, Spill};
 use tiebeam_topics::Offset;
 use tiebeam_topics::batch::Record;
-use tiebeam_topics::catalog::{NewTopic, PartitionMeta, Retention};
+use tiebeam_topics::catalog::PartitionMeta;
 use tiebeam_topics::fetch::FetchClient;
 use tiebeam_topics::partition::TEMPORARY_PREFIX;
 use tiebeam_topics::producer::{Producer, ProducerConfig};
@@ -70,11 +70,7 @@ impl<T: Serialize + DeserializeOwned + Send + Sync + 'static> TopicSpill<T> {
         let topics = node.topics();
         let found = match topics.find(topic).await {
             Ok(found) => found,
-            Err(_) => {
-                let name = topic.to_owned();
-                let retention = Retention::default();
-                topics.create_with(NewTopic { name, partitions: 1, replicas: Some(1), retention }).await?
-            }
+            Err(_) => topics.create(topic, 1).replicas(1).await?,
         };
         let partition = found.partitions.first().cloned().ok_or_else(|| format!("topic {topic} has no partitions"))?;
 

@@ -1,36 +1,12 @@
-//! Sets and reads the settings of topics.
+//! Reads the settings of topics.
 
 use std::sync::Arc;
 
 use super::{Topics, check_name_length};
-use crate::catalog::{CatalogError, Mode, NewTopic, TopicAdmin, TopicEntry, TopicError};
-use crate::settings::{SettingChanges, TopicConfig, TopicSettings};
+use crate::catalog::{CatalogError, TopicAdmin, TopicEntry, TopicError};
+use crate::settings::{TopicConfig, TopicSettings};
 
 impl Topics {
-    /// Creates a topic with `settings`, which override `topic.retention`. If the topic exists with these values,
-    /// nothing changes.
-    ///
-    /// # Errors
-    /// [`TopicError`]; [`TopicError::Setting`] if a setting can't take effect.
-    pub async fn create_with_settings(
-        &self,
-        topic: NewTopic,
-        settings: SettingChanges,
-    ) -> Result<Arc<TopicEntry>, TopicError> {
-        tiebeam_world::consume_budget().await;
-        self.check_may_create(&topic.name)?;
-        self.inner.admin.create_with_settings(topic, settings, Mode::Apply).await
-    }
-
-    /// Changes settings of a topic, and leaves the others as they are.
-    ///
-    /// # Errors
-    /// [`TopicError`]; [`TopicError::Setting`] if a setting can't take effect.
-    pub async fn alter_settings(&self, topic: &str, changes: SettingChanges) -> Result<Arc<TopicEntry>, TopicError> {
-        tiebeam_world::consume_budget().await;
-        self.inner.admin.alter_settings(topic, changes, Mode::Apply).await
-    }
-
     /// Returns the settings of a topic as they were set. Reflects every change that was acknowledged before.
     ///
     /// # Errors

@@ -12,8 +12,7 @@ use super::delivery::Delivery;
 use crate::batch::{
     BATCH_BYTES_MAX, BATCH_HEADER_BYTES, HEADERS_MAX, LARGE_BATCH_BYTES_MAX, PLAIN_HEADERS_MAX, PushError, Record,
 };
-use crate::catalog::{NewTopic, Retention, TopicError};
-use crate::settings::SettingChanges;
+use crate::catalog::TopicError;
 use crate::{Position, PublishError, Topics};
 
 /// Pauses between attempts to publish a dead letter.
@@ -149,8 +148,7 @@ impl DeadLetters {
     /// Lets the topic take a batch of `bytes`. Returns false if the cluster's version allows no other limit.
     async fn raise_limit(&self, bytes: usize) -> Result<bool, TopicError> {
         let bytes_max = bytes.next_power_of_two().min(LARGE_BATCH_BYTES_MAX);
-        let settings = SettingChanges::new().set("max.message.bytes", bytes_max);
-        match self.topics.alter_settings(&self.name, settings).await {
+        match self.topics.update(&self.name).set("max.message.bytes", bytes_max).await {
             Ok(_) => Ok(true),
             Err(TopicError::Setting(_)) => Ok(false),
             Err(error) => Err(error),
@@ -164,16 +162,15 @@ impl DeadLetters {
             Err(TopicError::NotFound(_)) => (None, BATCH_BYTES_MAX),
             Err(error) => return Err(error),
         };
-        let new = NewTopic { name: self.name.clone(), partitions: 1, replicas, retention: Retention::default() };
-        let created = if batch_bytes_max <= BATCH_BYTES_MAX {
-            self.topics.create_with(new).await.map(drop)
-        } else {
+
+        let mut creation = self.topics.create(&self.name, 1).replicas(replicas);
+        if batch_bytes_max > BATCH_BYTES_MAX {
             let bytes_max = (batch_bytes_max + HEADERS_BYTES_MAX).min(LARGE_BATCH_BYTES_MAX);
-            let settings = SettingChanges::new().set("max.message.bytes", bytes_max);
-            self.topics.create_with_settings(new, settings).await.map(drop)
-        };
-        match created {
-            Ok(()) | Err(TopicError::Exists(_)) => Ok(()),
+            creation = creation.set("max.message.bytes", bytes_max);
+        }
+
+        match creation.await {
+            Ok(_) | Err(TopicError::Exists(_)) => Ok(()),
             Err(error) => Err(error),
         }
     }

@@ -1,4 +1,5 @@
 //! Tests the engine with a log in memory and injected faults.
+#![expect(deprecated, reason = "the former ways to run steps and children must keep working")]
 
 mod aborted_maps;
 mod clocks;

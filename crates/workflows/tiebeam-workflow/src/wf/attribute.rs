@@ -32,6 +32,6 @@ impl Wf {
             }
         };
         // An outage of the instance's own partition must not fail it.
-        self.step(STEP).args(name.to_owned()).retry(Retry::attempts(u32::MAX)).run(work).await.map(drop)
+        self.new_step(STEP).args(name.to_owned()).retry(Retry::attempts(u32::MAX)).run(work).await.map(drop)
     }
 }

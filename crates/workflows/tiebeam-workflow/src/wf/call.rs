@@ -16,7 +16,7 @@ use crate::retry::{AttemptError, Retry, StepError, WorkflowError};
 type Running<'a, T> = BoxFuture<'a, Result<T, WorkflowError>>;
 type Start<'a, T> = Box<dyn FnOnce(Step) -> Running<'a, T> + Send + 'a>;
 
-/// A step with its work: the future that [`Wf::call`] returns. Its methods panic once it has been polled.
+/// A step with its work: the future that [`Wf::call_with`] returns. Its methods panic once it has been polled.
 #[must_use = "a step does nothing until it is awaited"]
 pub struct TypedStep<'a, T> {
     planned: Option<(Step, Start<'a, T>)>,
@@ -38,40 +38,50 @@ pub struct Undo<T> {
 }
 
 impl Wf {
-    /// Runs `work` as the step `name` and records its result, as [`Step::run`] does. Each attempt calls a clone of
-    /// `work`. A replay can't see the values that `work` captures, so use [`Wf::call_with`] for a step with an input.
-    ///
-    /// Within `work`, `?` takes any error, and the step is then retried. See [`AttemptError`] for errors that are
-    /// final.
-    ///
-    /// ```
-    /// # use tiebeam_workflow::{Retry, Wf, WorkflowError};
-    /// # async fn hold(key: &str) -> std::io::Result<u32> { Ok(7) }
-    /// # async fn release(key: &str, seat: Option<u32>) -> std::io::Result<()> { Ok(()) }
-    /// # async fn order(wf: Wf) -> Result<(), WorkflowError> {
-    /// let seat = wf
-    ///     .call("hold", async |call| Ok(hold(&call.key).await?))
-    ///     .retry(Retry::attempts(3))
-    ///     .compensate(async |undo| Ok(release(&undo.own_key, undo.result).await?))
-    ///     .await?;
-    /// # Ok(())
-    /// # }
-    /// ```
-    pub fn call<'a, T, W, F>(&self, name: &str, work: W) -> TypedStep<'a, T>
+    /// Describes a step without a fingerprint.
+    pub(crate) fn typed_step<'a, T, W, F>(&self, name: &str, work: W) -> TypedStep<'a, T>
     where
         T: Serialize + DeserializeOwned + Send + 'a,
         W: FnOnce(StepCall) -> F + Clone + Send + 'a,
         F: Future<Output = Result<T, AttemptError>> + Send + 'a,
     {
         let start = |step: Step| step.run(move |call| work.clone()(call).map_err(AttemptError::into_inner)).boxed();
-        TypedStep { planned: Some((self.step(name), Box::new(start))), running: None }
+        TypedStep { planned: Some((self.new_step(name), Box::new(start))), running: None }
     }
 
-    /// As [`Wf::call`], but passes `input` to `work`, and records a fingerprint of it. If a replay comes to the step
-    /// with another input, the instance is stuck instead of getting a result that belongs to the first input.
+    /// Runs `work` with `input` as the step `name`, and records its result. A replay returns that result without
+    /// running `work`. Each attempt calls a clone of `work`.
     ///
-    /// The fingerprint ignores the order of maps and hash sets, and fields that are `None`. Fingerprints are recorded
-    /// from cluster version 4 on.
+    /// The step also records a fingerprint of `input`. If a replay comes to the step with another input, the instance is
+    /// stuck instead of getting a result that belongs to the first input. A replay can't see what `work` captures, so
+    /// put every value that decides the step's effect into `input`, and pass `()` if there is none. The fingerprint
+    /// ignores the order of maps and hash sets, and fields that are `None`.
+    ///
+    /// The result is at most [`STEP_BYTES_MAX`](crate::limits::STEP_BYTES_MAX) bytes encoded; a larger one makes the
+    /// instance stuck. So does a panic. Its type may change as far as serde can still read the recorded result.
+    ///
+    /// Dropping the future stops the attempt in progress; the step then counts as one whose outcome is unknown.
+    ///
+    /// # Errors
+    /// Within `work`, `?` takes any error, and the step is then retried; see [`AttemptError`] for errors that are final.
+    /// A step that has failed permanently or too often returns [`WorkflowError::Step`], the same on every replay.
+    ///
+    /// # Examples
+    /// ```
+    /// # use tiebeam_workflow::{Retry, Wf, WorkflowError};
+    /// # async fn hold(key: &str, flight: &str) -> std::io::Result<u32> { Ok(7) }
+    /// # async fn release(key: &str, seat: Option<u32>) -> std::io::Result<()> { Ok(()) }
+    /// # async fn order(wf: Wf, flight: String) -> Result<(), WorkflowError> {
+    /// let seat = wf
+    ///     .call_with("hold", &flight, async |call, flight| Ok(hold(&call.key, flight).await?))
+    ///     .retry(Retry::attempts(3))
+    ///     .compensate(async |undo| Ok(release(&undo.own_key, undo.result).await?))
+    ///     .await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// A step in a loop gets the loop's entry as its input:
     ///
     /// ```
     /// # use std::collections::BTreeMap;
@@ -93,7 +103,7 @@ impl Wf {
         F: Future<Output = Result<T, AttemptError>> + Send + 'a,
     {
         let args = self.fingerprint(name, &input);
-        self.call(name, move |call| work(call, input)).change(|step| step.args(args))
+        self.typed_step(name, move |call| work(call, input)).change(|step| step.args(args))
     }
 }
 
@@ -103,9 +113,13 @@ impl<T: DeserializeOwned> TypedStep<'_, T> {
         self.change(|step| step.retry(retry))
     }
 
-    /// Declares a compensation as [`Step::compensate`] does. `undo` also gets the result of the step.
+    /// Declares a compensation, which undoes the step. It runs after the workflow function has ended, so it must own
+    /// what it uses.
     ///
-    /// It runs after the workflow function has ended, so it must own what it uses.
+    /// The compensation runs if the workflow fails after the step completed **or may have had an effect**, because an
+    /// attempt failed transiently or a node died during one. So it must be harmless if the step had no effect.
+    /// Compensations run one after the other, in reverse order of their steps. Each is repeated until it succeeds,
+    /// whatever its error, so their effects happen at least once, too.
     pub fn compensate<C, F>(self, undo: C) -> Self
     where
         C: FnOnce(Undo<T>) -> F + Clone + Send + Sync + 'static,
@@ -114,7 +128,10 @@ impl<T: DeserializeOwned> TypedStep<'_, T> {
         self.compensated_by(None, undo)
     }
 
-    /// As [`TypedStep::compensate`], but limits the attempts as [`Step::compensate_with`] does.
+    /// As [`TypedStep::compensate`], but limits the attempts by `retry`.
+    ///
+    /// A compensation that fails permanently, or too often, makes the instance stuck: it is a dead letter. A retry of
+    /// the instance continues with this compensation.
     pub fn compensate_with<C, F>(self, retry: Retry, undo: C) -> Self
     where
         C: FnOnce(Undo<T>) -> F + Clone + Send + Sync + 'static,

@@ -19,22 +19,18 @@ use crate::typed::{Workflow, json};
 const CHILD_TIMEOUT: Duration = Duration::from_secs(u32::MAX as u64);
 
 impl Wf {
-    /// Runs `workflow` as a child and returns its result, as [`Wf::child`] does. The step has the name of the workflow.
+    /// Runs `workflow` as a child and returns its result.
+    ///
+    /// This is a step with the workflow's name, and records a fingerprint of `input` as [`Wf::call_with`] does. The
+    /// child's id is the step's key, `<instance>/<name>/<occurrence>`, so that the code finds the same child when it runs
+    /// again. To run several children concurrently, use `futures::join!`.
+    ///
+    /// If this workflow is cancelled, the child continues.
     ///
     /// # Errors
-    /// As [`Wf::child`]. A result that isn't an `O` makes this instance stuck.
-    pub async fn run_child<I, O>(&self, workflow: &Workflow<I, O>, input: &I) -> Result<O, WorkflowError>
-    where
-        I: Serialize,
-        O: DeserializeOwned,
-    {
-        self.typed_child(workflow, input, Bytes::new()).await
-    }
-
-    /// As [`Wf::run_child`], and records a fingerprint of `input` as [`Wf::call_with`] does.
-    ///
-    /// # Errors
-    /// As [`Wf::run_child`].
+    /// [`WorkflowError::Step`] if the child can't be started, failed, or was cancelled; the same on every replay. If
+    /// this workflow is retried, a child that didn't complete is retried with it. A result that isn't an `O` makes this
+    /// instance stuck.
     #[track_caller]
     pub fn call_child<'a, I, O>(
         &'a self,
@@ -48,7 +44,12 @@ impl Wf {
         self.typed_child(workflow, input, self.fingerprint(workflow.name(), input))
     }
 
-    async fn typed_child<I, O>(&self, workflow: &Workflow<I, O>, input: &I, args: Bytes) -> Result<O, WorkflowError>
+    pub(crate) async fn typed_child<I, O>(
+        &self,
+        workflow: &Workflow<I, O>,
+        input: &I,
+        args: Bytes,
+    ) -> Result<O, WorkflowError>
     where
         I: Serialize,
         O: DeserializeOwned,
@@ -63,21 +64,27 @@ impl Wf {
         Ok(self.or_halt(decoded).await)
     }
 
-    /// Runs another workflow and returns its result.
-    ///
-    /// This is a step called `name`. The child's id is the step's key, `<instance>/<name>/<occurrence>`, so that the
-    /// code finds the same child when it runs again. To run several children concurrently, use `futures::join!`.
-    ///
-    /// If this workflow is cancelled, the child continues.
+    /// As [`Wf::call_child`], for a child whose input and result aren't JSON, or whose name is known only at run time.
+    /// The step is called `name`. Each replay must give it the same bytes.
     ///
     /// # Errors
-    /// [`WorkflowError::Step`] if the child can't be started, failed, or was cancelled; the same on every replay. If
-    /// this workflow is retried, a child that didn't complete is retried with it.
-    pub async fn child(&self, name: &str, child: ChildWorkflow) -> Result<Bytes, WorkflowError> {
-        self.child_step(name, child, Bytes::new()).await
+    /// As [`Wf::call_child`].
+    #[track_caller]
+    pub fn call_child_bytes<'a>(
+        &'a self,
+        name: &'a str,
+        child: ChildWorkflow,
+    ) -> impl Future<Output = Result<Bytes, WorkflowError>> {
+        let args = self.fingerprint(name, &(child.name(), child.input()));
+        self.child_step(name, child, args)
     }
 
-    async fn child_step(&self, name: &str, child: ChildWorkflow, args: Bytes) -> Result<Bytes, WorkflowError> {
+    pub(crate) async fn child_step(
+        &self,
+        name: &str,
+        child: ChildWorkflow,
+        args: Bytes,
+    ) -> Result<Bytes, WorkflowError> {
         let retry = Retry::attempts(1).attempt_timeout(CHILD_TIMEOUT);
         let run = &self.run;
         let child = &child;
@@ -116,6 +123,6 @@ impl Wf {
             }
         };
 
-        self.step(name).args(args).retry(retry).run(work).await
+        self.new_step(name).args(args).retry(retry).run(work).await
     }
 }

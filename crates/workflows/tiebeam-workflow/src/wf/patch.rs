@@ -16,7 +16,7 @@ impl Wf {
     /// # use tiebeam_workflow::{Wf, WorkflowError};
     /// # async fn order(wf: Wf) -> Result<(), WorkflowError> {
     /// if wf.patched("fraud-check") {
-    ///     wf.call("check", async |_| Ok(())).await?;
+    ///     wf.call_with("check", (), async |_, ()| Ok(())).await?;
     /// }
     /// # Ok(())
     /// # }

@@ -134,16 +134,16 @@ impl Wf {
         run.record_completion(step, 1, codec::encode(RESULT_VERSION, &Bytes::new()).into());
     }
 
-    /// Waits for a signal called `name` and returns its payload; each signal is returned once, in the order of arrival.
-    /// Signals that arrive before the code waits for them are kept.
-    ///
-    /// This is a step called `signal <name>`. To add a timeout, race it with [`Wf::sleep`] in
-    /// `futures::select_biased!`: a race that isn't biased could end in another way when the code runs again.
-    pub async fn signal(&self, name: &str) -> Bytes {
+    /// As [`Wf::receive`], for a payload that isn't JSON, or a signal whose name is known only at run time.
+    pub async fn receive_bytes(&self, name: &str) -> Bytes {
         self.read_signal(name, |payload| Ok(payload.clone())).await
     }
 
-    /// Waits for `signal` as [`Wf::signal`] does, and returns its payload.
+    /// Waits for `signal` and returns its payload; each signal is returned once, in the order of arrival. Signals that
+    /// arrive before the code waits for them are kept.
+    ///
+    /// This is a step called `signal <name>`. To wait for one of several things, use `futures::select_biased!`: a race
+    /// that isn't biased could end in another way when the code runs again.
     ///
     /// If a payload isn't the JSON of a `T`, the instance moves to a node whose code can read it. If there is none, the
     /// wait goes on, and the history shows a failed attempt. The signal is kept, and offered again when a node with the

@@ -32,7 +32,7 @@ async fn code_no_longer_names_a_signal_after_its_timeout() {
     let mut registry = Registry::new();
     registry.register("ask", |wf: Wf, _| async move {
         wf.receive_within(&APPROVE, Duration::from_hours(1)).await;
-        Ok(wf.signal("escalate").await)
+        Ok(wf.receive_bytes("escalate").await)
     });
     let kit = TestKit::start(registry).await;
     kit.workflows().start("a", "ask", "").await.unwrap();

@@ -1,4 +1,5 @@
 //! Tests code that changes while instances run: patches, replays before a deployment, and cancelling what is stuck.
+#![expect(deprecated, reason = "the former ways to run steps and children must keep working")]
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -32,7 +33,7 @@ impl Effects {
                     let name = word.trim_start_matches(['+', '=']);
                     match word.as_bytes() {
                         b"wait" => {
-                            wf.signal("go").await;
+                            wf.receive_bytes("go").await;
                             continue;
                         }
                         b"panic" => panic!("boom"),

@@ -1,4 +1,5 @@
 //! Tests workflows that start others, and the queries about them.
+#![expect(deprecated, reason = "the former ways to run steps and children must keep working")]
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
 //! Tests what an operator sees of a compensation that fails, and can do about it.
+#![expect(deprecated, reason = "the former ways to run steps and children must keep working")]
 
 use std::time::Duration;
 

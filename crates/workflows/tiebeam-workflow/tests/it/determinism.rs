@@ -1,4 +1,5 @@
 //! Tests that a replay sees what the first run saw, and that code which takes another path is noticed.
+#![expect(deprecated, reason = "the former ways to run steps and children must keep working")]
 
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex};
@@ -77,7 +78,9 @@ async fn kit_refuses_timers_of_tokio_outside_steps() {
         Ok(Bytes::new())
     });
     let times_out =
-        registry(|wf| async move { Ok(tiebeam_world::timeout(HOUR, wf.signal("go")).await.unwrap_or_default()) });
+        registry(
+            |wf| async move { Ok(tiebeam_world::timeout(HOUR, wf.receive_bytes("go")).await.unwrap_or_default()) },
+        );
     for code in [sleeps, times_out] {
         let stuck = outcome(&started(code).await).await;
         assert!(stuck.starts_with("Stuck code doesn't replay: code uses a timer of tokio"), "{stuck}");

@@ -1,4 +1,5 @@
 //! Tests how instances are stopped, and their errors and causes.
+#![expect(deprecated, reason = "the former ways to run steps and children must keep working")]
 
 use std::time::Duration;
 

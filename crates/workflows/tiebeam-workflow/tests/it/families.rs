@@ -102,7 +102,7 @@ async fn child_whose_failure_was_caught_is_no_dead_letter() {
 async fn one_retry_of_code_continues_all_its_concurrent_children() {
     let shop = Shop::with_code(|registry, _| {
         registry.register("order", |wf, _: Bytes| async move {
-            let parcel = |input: &'static str| wf.child(input, ChildWorkflow::deployed("parcel", input));
+            let parcel = |input: &'static str| wf.call_child_bytes(input, ChildWorkflow::deployed("parcel", input));
             let (first, second, third) = futures::join!(parcel("1"), parcel("2"), parcel("3"));
             wf.set_query_result("progress", "all").await;
             Ok::<_, WorkflowError>([second?, first?, third?].concat().into())
@@ -125,9 +125,9 @@ async fn one_retry_of_code_continues_all_its_concurrent_children() {
 async fn retry_of_code_does_not_go_back_behind_a_step_that_has_cleaned_up() {
     let shop = Shop::with_code(|registry, _| {
         registry.register("order", |wf, _: Bytes| async move {
-            let shipped = wf.child("ship", ChildWorkflow::deployed("parcel", "1")).await;
+            let shipped = wf.call_child_bytes("ship", ChildWorkflow::deployed("parcel", "1")).await;
             if shipped.is_err() {
-                wf.child("refund", ChildWorkflow::deployed("refund", "1")).await?;
+                wf.call_child_bytes("refund", ChildWorkflow::deployed("refund", "1")).await?;
             }
             shipped
         });

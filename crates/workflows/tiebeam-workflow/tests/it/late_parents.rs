@@ -1,4 +1,5 @@
 //! Tests parents that learn late of what has happened, because they weren't running.
+#![expect(deprecated, reason = "the former ways to run steps and children must keep working")]
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};

@@ -1,4 +1,5 @@
 //! Tests that code with races and concurrent branches takes the same course when it is replayed.
+#![expect(deprecated, reason = "the former ways to run steps and children must keep working")]
 
 use std::pin::pin;
 use std::time::Duration;
@@ -19,7 +20,7 @@ where
     let mut registry = Registry::new();
     registry.register("w", move |wf, _| async move {
         let result = code(wf.clone()).await?;
-        wf.signal("end").await;
+        wf.receive_bytes("end").await;
         Ok(result.into())
     });
     let mut kit = TestKit::start(registry).await;
@@ -47,7 +48,7 @@ async fn take_seconds(seconds: u64) -> Result<u64, AttemptError> {
 async fn first_branch_of_a_race_wins_again() {
     let result = replayed(1, |wf| async move {
         let signal = select_biased! {
-            _ = wf.signal("go").fuse() => "signal",
+            _ = wf.receive_bytes("go").fuse() => "signal",
             () = wf.sleep(10 * MINUTE).fuse() => "late",
         };
         let step = select_biased! {
@@ -67,7 +68,7 @@ async fn loop_gets_all_signals_that_came_before_its_deadline() {
         loop {
             select_biased! {
                 () = deadline => return Ok(count.to_string()),
-                _ = wf.signal("go").fuse() => count += 1,
+                _ = wf.receive_bytes("go").fuse() => count += 1,
             }
         }
     });

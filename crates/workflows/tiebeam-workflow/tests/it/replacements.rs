@@ -165,8 +165,8 @@ async fn code_and_its_children_keep_their_keys() {
                     Ok(())
                 };
                 wf.call_with("hold", &(), hold).await?;
-                wf.child("first", ChildWorkflow::deployed("parcel", "0")).await?;
-                wf.child("second", ChildWorkflow::deployed("parcel", "1")).await
+                wf.call_child_bytes("first", ChildWorkflow::deployed("parcel", "0")).await?;
+                wf.call_child_bytes("second", ChildWorkflow::deployed("parcel", "1")).await
             }
         });
     })

@@ -1,3 +1,5 @@
+#![expect(deprecated, reason = "the former ways to run steps and children must keep working")]
+
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;

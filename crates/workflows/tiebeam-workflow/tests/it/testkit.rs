@@ -1,4 +1,5 @@
 //! Tests the test kit with definitions, and its help with mistakes in tests.
+#![expect(deprecated, reason = "the former ways to run steps and children must keep working")]
 
 use std::collections::BTreeSet;
 use std::panic::AssertUnwindSafe;

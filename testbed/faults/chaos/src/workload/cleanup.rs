@@ -13,7 +13,6 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use tiebeam_node::topics::batch::Record;
-use tiebeam_node::topics::catalog::{NewTopic, Retention};
 use tiebeam_node::topics::settings::SettingChanges;
 use tiebeam_node::topics::{ReadOptions, Start, Topics};
 use tokio::task::JoinHandle;
@@ -64,8 +63,7 @@ pub(super) async fn start(setup: &Setup) -> anyhow::Result<Box<dyn Load>> {
             Policy::Compact => settings.set("cleanup.policy", "compact"),
             Policy::Delete => settings.set("retention.bytes", KEPT_BYTES),
         };
-        let new = NewTopic { name: topic.clone(), partitions: 1, replicas: None, retention: Retention::default() };
-        topics.create_with_settings(new, settings).await?;
+        topics.create(&topic, 1).settings(settings).await?;
         let (topics, name, history, is_over) = (topics.clone(), topic.clone(), history.clone(), is_over.clone());
         let mut ticks = pace(setup.rate / 2.0);
         let produce = async move {

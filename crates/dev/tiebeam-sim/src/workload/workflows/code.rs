@@ -1,4 +1,5 @@
 //! Workflows in code, with retries, a timer, signals, a child and a compensation.
+#![expect(deprecated, reason = "the former ways to run steps and children must keep working")]
 
 use std::time::Duration;
 
@@ -44,8 +45,8 @@ async fn order(client: Client, wf: Wf) -> Result<Bytes, WorkflowError> {
     let check = step("check").run(check).await?;
 
     wf.sleep(Duration::from_millis(200)).await;
-    let first = wf.signal(APPROVE).await;
-    let second = wf.signal(APPROVE).await;
+    let first = wf.receive_bytes(APPROVE).await;
+    let second = wf.receive_bytes(APPROVE).await;
     let quote = wf.child(QUOTE, ChildWorkflow::registered(QUOTE, "")).await?;
 
     let charge = |call| async move {

@@ -7,7 +7,6 @@ use tiebeam_subsystem::backup::{BackupSource, Restore};
 use tiebeam_testkit::until;
 use tiebeam_topics::batch::Record;
 use tiebeam_topics::delay::{REFUSED_QUEUE, delay_topic};
-use tiebeam_topics::settings::SettingChanges;
 
 use super::topics::{at, create, extents, only, records, source};
 use super::{Cores, Hook, Saved, TIMEOUT};
@@ -56,7 +55,7 @@ async fn delayed_record_that_is_refused_during_the_backup_is_in_it() {
     let large = Record::new(vec![7; 2_000]);
     topics.publish_delayed("reminders", "holds the backup", Duration::from_secs(60)).await.unwrap();
     topics.publish_delayed("reminders", large.clone(), Duration::from_secs(6)).await.unwrap();
-    topics.alter_settings("reminders", SettingChanges::new().set("max.message.bytes", 1_000)).await.unwrap();
+    topics.update("reminders").set("max.message.bytes", 1_000).await.unwrap();
     until("no record waits", async || waiting(handle).await[0] == 0).await;
 
     let hook = at_first_records(handle, |handle| async move {

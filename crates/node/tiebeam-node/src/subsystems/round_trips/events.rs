@@ -42,7 +42,7 @@ async fn interrupted_restore_adds_each_saved_event_once_and_keeps_those_of_the_n
     }
     flush(from).await;
     let retention = Retention { max_age_ms: Some(400 * 86_400_000), ..Retention::default() };
-    let partition = from.topics().alter(USER_TOPIC, retention).await.unwrap().partitions.remove(0);
+    let partition = from.topics().update(USER_TOPIC).retention(retention).await.unwrap().partitions.remove(0);
     from.topics().delete_records(&partition, Offset::ZERO.advance(1), TIMEOUT).await.unwrap();
     let source = EventBackup::new(from.durable.topics.clone());
     let mut saved = Saved::default().export(&source).await;

@@ -1,3 +1,5 @@
+#![expect(deprecated, reason = "the former ways to create and change topics must keep working")]
+
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::Duration;
 
@@ -276,10 +278,10 @@ async fn interrupted_restore_keeps_its_topic_closed_and_can_be_repeated() {
     }));
     let restore = Restore::new(1, only("log", "copy"));
     assert!(matches!(source.restore(&saved, &restore).await, Err(BackupError::Failed(_))));
-    handle.topics().alter_settings("copy", SettingChanges::new().set("retention.ms", 1)).await.unwrap();
+    handle.topics().update("copy").set("retention.ms", 1).await.unwrap();
     // Retention runs each second.
     tiebeam_world::sleep(Duration::from_secs(3)).await;
-    handle.topics().alter_settings("copy", SettingChanges::new().reset("retention.ms")).await.unwrap();
+    handle.topics().update("copy").reset("retention.ms").await.unwrap();
     let error = handle.topics().publish("copy", "too early").await.unwrap_err();
     assert!(tiebeam_world::error_chain(&error).contains("topic copy is being restored"), "{error:?}");
     assert!(handle.topics().cursor("copy", Start::Beginning, None).await.is_err());

@@ -7,7 +7,6 @@ use tiebeam_testkit::until;
 use tiebeam_topics::Cursor;
 use tiebeam_topics::batch::Record;
 use tiebeam_topics::loss::Readers;
-use tiebeam_topics::settings::SettingChanges;
 use tiebeam_topics::transaction::TransactionalProducer;
 use tiebeam_wire::ClusterVersion;
 use tokio::sync::Mutex;
@@ -160,7 +159,7 @@ async fn limits_of_age_and_deletions_of_clients_wait_for_the_copy() {
         let topics = admin.clone();
         Box::pin(async move {
             if name.starts_with("producers/") {
-                topics.alter_settings("credits", SettingChanges::new().set("retention.ms", 1)).await.unwrap();
+                topics.update("credits").set("retention.ms", 1).await.unwrap();
                 let debits = topics.find("debits").await.unwrap();
                 let refusal = topics.delete_records(&debits.partitions[0], at(1), Duration::ZERO).await.unwrap_err();
                 assert!(refusal.contains("while a backup copies topics"), "{refusal}");

@@ -1,3 +1,5 @@
+#![expect(deprecated, reason = "the former ways to run steps and children must keep working")]
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -23,7 +25,7 @@ const SPAWN: &str = r#"{"StartAt":"A","States":{"A":{"Type":"Task","Resource":"a
 
 fn apps() -> Vec<Arc<dyn Application>> {
     vec![
-        Arc::new(WorkflowApp::new("waits", |_, wf, _| async move { Ok(wf.signal("go").await) })),
+        Arc::new(WorkflowApp::new("waits", |_, wf, _| async move { Ok(wf.receive_bytes("go").await) })),
         Arc::new(WorkflowApp::new("sleeps", |_, wf, input| async move {
             wf.sleep(Duration::from_secs(2)).await;
             Ok(input)
@@ -36,7 +38,7 @@ fn apps() -> Vec<Arc<dyn Application>> {
             for number in 0..20 {
                 wf.set_query_result("part", vec![number; 250_000]).await;
             }
-            Ok(wf.signal("go").await)
+            Ok(wf.receive_bytes("go").await)
         })),
     ]
 }

@@ -54,7 +54,7 @@ async fn users_of_topics_can_neither_read_nor_damage_files() {
     let page = topics.read(&topic, &cursor, &ReadOptions::default()).await.unwrap();
     assert!(!page.records[0].1.value.as_ref().unwrap().starts_with(b"private"));
     let short = Retention { max_age_ms: Some(60_000), ..Retention::default() };
-    for error in [topics.delete(&topic).await.unwrap_err(), topics.alter(&topic, short).await.unwrap_err()] {
+    for error in [topics.delete(&topic).await.unwrap_err(), topics.update(&topic).retention(short).await.unwrap_err()] {
         assert!(error.to_string().contains("holds the files of a deployment"), "{error}");
     }
     node.stop().await;

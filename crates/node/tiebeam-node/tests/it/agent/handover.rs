@@ -13,8 +13,8 @@ use tiebeam_testkit::until;
 
 use super::cluster::AgentCluster;
 
-const OFFER: Offer<Counter, bool> = Offer::new("counter");
-const PLAIN: Offer<Counter, bool> = Offer::new("plain");
+const OFFER: Offer<Counter, bool> = Offer::checked("counter");
+const PLAIN: Offer<Counter, bool> = Offer::checked("plain");
 const KIND: Kind<Counter> = Kind::new("counter");
 const LONG: Duration = Duration::from_secs(60);
 

@@ -78,7 +78,7 @@ time.sleep(600)
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn stopping_edge_waits_for_a_successor_on_a_core() {
-    const CART: Offer<Agent<u32>, u32> = Offer::new("cart");
+    const CART: Offer<Agent<u32>, u32> = Offer::checked("cart");
     let mut cluster = AgentCluster::start_with(1, "[services]\non_core = true\n", "handover_ms = 120000\n").await;
     let core = cluster.core().handle().cluster().clone();
     cluster.edges[0].handle().system().offer(&CART, |args| args);

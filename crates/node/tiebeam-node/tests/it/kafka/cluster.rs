@@ -146,7 +146,7 @@ async fn change_of_a_setting_keeps_one_that_another_node_has_just_made() {
     let mut client = Client::connect(nodes[1].kafka().unwrap()).await;
     nodes[1].handle().topics().find("orders").await.unwrap();
     let size = Retention { max_bytes: Some(5_000_000), ..Retention::default() };
-    nodes[0].handle().topics().alter("orders", size).await.unwrap();
+    nodes[0].handle().topics().update("orders").retention(size).await.unwrap();
 
     let age = AlterableConfig::default().with_name("retention.ms".into()).with_value(Some("60000".into()));
     let topic = AlterConfigsResource::default().with_resource_type(2).with_resource_name("orders".into());

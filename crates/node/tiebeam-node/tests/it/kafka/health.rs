@@ -1,4 +1,5 @@
 //! Tests what Kafka's clients see while a broker is down, and the lag of their groups.
+#![expect(deprecated, reason = "the former ways to create and change topics must keep working")]
 
 use std::time::Duration;
 

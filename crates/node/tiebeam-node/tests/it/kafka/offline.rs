@@ -1,4 +1,5 @@
 //! Tests that an offline partition doesn't hold up the other partitions of a group or a transaction.
+#![expect(deprecated, reason = "the former ways to create and change topics must keep working")]
 
 use std::time::Duration;
 

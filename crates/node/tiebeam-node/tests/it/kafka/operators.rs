@@ -1,4 +1,5 @@
 //! Tests the requests by which the tools of operators look at a broker.
+#![expect(deprecated, reason = "the former ways to create and change topics must keep working")]
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic};

@@ -19,7 +19,6 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::records::{Compression, Record};
 use tiebeam_node::Node;
-use tiebeam_node::topics::settings::SettingChanges;
 use tiebeam_node::world::timeout;
 
 use super::client::{Client, batch, decode, encode, produce, record, topic_name};
@@ -144,9 +143,9 @@ async fn reassignment_moves_the_records_and_waits_for_a_broker_until_it_is_cance
     // More replicas for all partitions are more replicas for the topic.
     assert_eq!(reassign(&mut client, 0, Some(&[3, 1, 2])).await, 0);
     metadata_when(&mut client, "t", |all| all[0].isr_nodes == ids(&[3, 1, 2])).await;
-    topics.alter_settings("t", SettingChanges::new().set("min.insync.replicas", 2)).await.unwrap();
+    topics.update("t").set("min.insync.replicas", 2).await.unwrap();
     assert_eq!(reassign(&mut client, 0, Some(&[2])).await, INVALID);
-    topics.alter_settings("t", SettingChanges::new().reset("min.insync.replicas")).await.unwrap();
+    topics.update("t").reset("min.insync.replicas").await.unwrap();
 
     assert_eq!(reassign(&mut client, 0, Some(&[2])).await, 0);
     while !moves(&mut client).await.is_empty() || !held(&first).await.is_empty() {}

@@ -91,7 +91,7 @@ async fn staged_records_expire_only_after_their_transaction() {
     assert_eq!(producer.send(0, "kept").await, 0);
     // Retention has run for both topics once it has emptied the second one twice.
     create(&node, "other").await;
-    let other = topics.alter("other", brief).await.unwrap();
+    let other = topics.update("other").retention(brief).await.unwrap();
     let until_empty = async |partitions: &[_]| {
         for partition in partitions {
             while topics.extent(partition).await.map(|extent| extent.start < extent.end).unwrap() {
@@ -164,8 +164,12 @@ async fn topic_of_staged_records_is_neither_changed_nor_deleted() {
     assert_eq!(producer.send(0, "kept").await, 0);
 
     for result in [
-        topics.alter(TRANSACTIONS_TOPIC, Retention { compact: true, ..Retention::default() }).await.map(drop),
-        topics.add_partitions(TRANSACTIONS_TOPIC, 5).await.map(drop),
+        topics
+            .update(TRANSACTIONS_TOPIC)
+            .retention(Retention { compact: true, ..Retention::default() })
+            .await
+            .map(drop),
+        topics.update(TRANSACTIONS_TOPIC).partitions(5).await.map(drop),
         topics.delete(TRANSACTIONS_TOPIC).await,
     ] {
         assert!(matches!(&result, Err(TopicError::Invalid(reason)) if reason.contains("internal")), "{result:?}");

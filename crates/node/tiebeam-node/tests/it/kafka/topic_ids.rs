@@ -34,7 +34,7 @@ async fn id_stays_while_a_topic_grows_and_does_not_reach_its_successor() {
     assert!(client.call(creation.clone().with_validate_only(true), 7).await.topics[0].topic_id.is_nil());
     let first = client.call(creation.clone(), 7).await.topics[0].topic_id;
     assert!(!first.is_nil());
-    node.handle().topics().add_partitions("t", 2).await.unwrap();
+    node.handle().topics().update("t").partitions(2).await.unwrap();
     assert_eq!(describe(&mut client, by_name.clone()).await.topic_id, first);
     let found = describe(&mut client, by_id(first).with_name(Some(topic_name("")))).await;
     assert_eq!((found.name, found.partitions.len()), (Some(topic_name("t")), 2));

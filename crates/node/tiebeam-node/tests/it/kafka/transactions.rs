@@ -348,7 +348,7 @@ async fn largest_and_compressed_batches_are_committed_although_the_limit_was_low
     assert_eq!(producer.send_record(0, largest.clone(), Compression::None).await, 0);
     assert_eq!(producer.send_record(1, record(0, "small"), Compression::Zstd).await, 0);
     let lower = SettingChanges::new().set("max.message.bytes", 1_000);
-    node.handle().topics().alter_settings(TOPIC, lower).await.unwrap();
+    node.handle().topics().update(TOPIC).settings(lower).await.unwrap();
     assert_eq!(producer.end(true).await, 0);
     assert!(producer.stored().await == [largest.value.unwrap()]);
     assert_eq!(decode(producer.client.fetch(TOPIC, 1, 0).await.records)[0].value.as_deref(), Some(&b"small"[..]));

@@ -1,4 +1,5 @@
 //! Tests what the settings of a topic do to the records of all kinds of producers.
+#![expect(deprecated, reason = "the former ways to create and change topics must keep working")]
 
 use std::time::Duration;
 

@@ -34,7 +34,7 @@ async fn start(orders: &[&'static str]) -> Node {
 }
 
 async fn set_limit(topics: &Topics, bytes: usize) {
-    topics.alter_settings("invoices", SettingChanges::new().set("max.message.bytes", bytes)).await.unwrap();
+    topics.update("invoices").set("max.message.bytes", bytes).await.unwrap();
 }
 
 fn invoice(order: &Record) -> Record {
@@ -207,7 +207,7 @@ async fn stage_waits_while_its_topic_is_full() {
     let topics = node.handle().topics();
     topics.create("full", 1).await.unwrap();
     let limit = |bytes: usize| SettingChanges::new().set("when.full", "halt").set("retention.bytes", bytes);
-    topics.alter_settings("full", limit(1 << 20)).await.unwrap();
+    topics.update("full").settings(limit(1 << 20)).await.unwrap();
     while topics.publish("full", Record::new("x".repeat(600_000))).await.is_ok() {}
 
     let mut pipeline = Pipeline::new("waits");
@@ -215,7 +215,7 @@ async fn stage_waits_while_its_topic_is_full() {
     pipeline.add(to_topic(topics, "full").attempts_max(1).subscribe(&records, Subscription::default()));
     let pipeline = pipeline.start(node.handle().system()).await.unwrap();
     assert!(tiebeam_world::timeout(Duration::from_millis(500), pipeline.wait()).await.is_err(), "the stage gave up");
-    topics.alter_settings("full", limit(1 << 30)).await.unwrap();
+    topics.update("full").settings(limit(1 << 30)).await.unwrap();
     tiebeam_world::timeout(Duration::from_secs(60), pipeline.wait()).await.expect("the stage continues").unwrap();
     assert_eq!(values(topics, "full").await.iter().filter(|value| *value == "waited").count(), 1);
     node.stop().await;

@@ -1,4 +1,5 @@
 //! Workflow code on edges, against cores that don't have it.
+#![expect(deprecated, reason = "the former ways to run steps and children must keep working")]
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -52,12 +53,12 @@ fn order(service: &Service, version: Version) -> Vec<WorkflowApp> {
         let service = service.clone();
         async move {
             service.step(&wf, "reserve").await?;
-            wf.signal("pay").await;
+            wf.receive_bytes("pay").await;
             if version == Version::Incompatible || version == Version::New && wf.patched("check") {
                 service.step(&wf, "check").await?;
             }
             service.step(&wf, "charge").await?;
-            wf.signal("ship").await;
+            wf.receive_bytes("ship").await;
             service.step(&wf, "ship").await?;
             Ok(Bytes::new())
         }
@@ -212,7 +213,7 @@ async fn long_instance_continues_on_its_edge_without_a_replay_and_outlives_it() 
             *begun.lock().unwrap() += 1;
             async move {
                 for round in 0..ROUNDS {
-                    wf.signal("next").await;
+                    wf.receive_bytes("next").await;
                     wf.set_query_result("round", round.to_string()).await;
                 }
                 Ok(Bytes::new())

@@ -32,7 +32,7 @@ async fn failed_instance_has_an_event_and_is_a_problem_until_it_is_resolved() {
 async fn last_edge_with_the_code_of_a_running_workflow_waits_for_its_peer() {
     let order = || {
         vec![WorkflowApp::new("order", |_, wf: Wf, _| async move {
-            wf.signal("pay").await;
+            wf.receive_bytes("pay").await;
             Ok(Bytes::new())
         })]
     };

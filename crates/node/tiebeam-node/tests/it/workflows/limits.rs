@@ -1,4 +1,5 @@
 //! Limits of definitions and endpoints, on partitions with several leaders.
+#![expect(deprecated, reason = "the former ways to run steps and children must keep working")]
 
 use std::io::{Read as _, Write as _};
 use std::net::TcpListener;

@@ -1,4 +1,5 @@
 //! Stops clusters while their workflows run.
+#![expect(deprecated, reason = "the former ways to run steps and children must keep working")]
 
 use std::collections::BTreeMap;
 use std::process::Command;

@@ -76,7 +76,7 @@ async fn instance_without_code_waits_and_is_cancelled_only_if_it_has_nothing_to_
     let code = || {
         registry(|wf| async move {
             wf.step("hold").compensate(|_| ok(())).run(|_| ok(())).await?;
-            Ok(wf.signal("go").await)
+            Ok(wf.receive_bytes("go").await)
         })
     };
     let log = MemoryLog::new();
@@ -170,7 +170,7 @@ async fn cancelled_instances_do_not_wait_for_a_limit_and_compensate_a_few_at_a_t
             Ok(())
         };
         wf.step("hold").compensate(undo).run(|_| ok(())).await?;
-        Ok(wf.signal("go").await)
+        Ok(wf.receive_bytes("go").await)
     });
     (0..20).for_each(|n| log.start(&format!("h{n}"), "hold", b""));
     log.start_definition(

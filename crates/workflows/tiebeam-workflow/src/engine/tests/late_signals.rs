@@ -70,7 +70,7 @@ async fn late_signal_loses_against_a_timer_that_began_first() {
         registry(|wf| async move {
             let mut timer = pin!(wf.sleep(TIMEOUT));
             let _ = futures::poll!(timer.as_mut());
-            let is_late = matches!(select(pin!(wf.signal("go")), timer).await, Either::Right(_));
+            let is_late = matches!(select(pin!(wf.receive_bytes("go")), timer).await, Either::Right(_));
             Ok(Bytes::from(is_late.to_string()))
         })
     };
@@ -83,7 +83,7 @@ async fn timer_that_the_code_does_not_poll_holds_no_signal_back() {
         registry(|wf| async move {
             let mut timer = pin!(wf.sleep(TIMEOUT));
             let _ = futures::poll!(timer.as_mut());
-            Ok(wf.signal("go").await)
+            Ok(wf.receive_bytes("go").await)
         })
     };
     assert_eq!(result_after_outage(log_with_code(), code, 1_000).await, "Completed 7");

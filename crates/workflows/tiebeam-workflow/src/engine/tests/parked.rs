@@ -35,7 +35,7 @@ async fn long_code_is_replayed_only_by_a_new_leader() {
         async move {
             let mut sum = 0;
             for _ in 0..ROUNDS {
-                sum += String::from_utf8_lossy(&wf.signal("next").await).parse::<u64>().unwrap();
+                sum += String::from_utf8_lossy(&wf.receive_bytes("next").await).parse::<u64>().unwrap();
             }
             Ok(sum.to_string().into())
         }

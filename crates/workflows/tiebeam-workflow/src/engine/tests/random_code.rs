@@ -48,7 +48,7 @@ async fn random_code_takes_the_same_course_in_each_run() {
             let course = follow(&wf, wf.id().parse().unwrap(), 3).await;
             let first = courses.lock().unwrap().entry(wf.id().to_owned()).or_insert_with(|| course.clone()).clone();
             assert_eq!(first, course);
-            Ok(wf.signal("end").await)
+            Ok(wf.receive_bytes("end").await)
         }
     });
     let mut kit = TestKit::start(registry).await;

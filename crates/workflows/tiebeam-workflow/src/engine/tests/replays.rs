@@ -45,7 +45,7 @@ async fn branches_get_their_own_results_after_steps_that_ended_together() {
             }
         };
         let items: BTreeMap<_, _> = stream::iter(0..4).map(item).buffer_unordered(2).collect().await;
-        wf.signal("go").await;
+        wf.receive_bytes("go").await;
         Ok(format!("{items:?}").into())
     }))
     .await;
@@ -75,8 +75,8 @@ async fn step_that_lost_a_race_is_not_started_again() {
     let kit = started(registry(|wf| async move {
         let slow = wf.run("slow", Retry::default(), |_| after(20 * SECOND, Ok(())));
         drop(select(Box::pin(slow), Box::pin(wf.sleep(SECOND))).await);
-        wf.signal("go").await;
-        Ok(wf.signal("go").await)
+        wf.receive_bytes("go").await;
+        Ok(wf.receive_bytes("go").await)
     }))
     .await;
     assert_eq!([go(&kit).await, go(&kit).await], ["Running ", "Completed "]);
@@ -91,16 +91,16 @@ async fn old_code_that_cannot_use_the_results_of_a_patch_leaves_the_instance_for
         registry(|wf| async move {
             assert!(wf.patched("text"));
             wf.run("price", Retry::default(), |_| ok("free".to_owned())).await?;
-            Ok(wf.signal("go").await)
+            Ok(wf.receive_bytes("go").await)
         })
     };
     let other_type = registry(|wf| async move {
         wf.run("price", Retry::default(), |_| ok(7_u32)).await?;
-        Ok(wf.signal("go").await)
+        Ok(wf.receive_bytes("go").await)
     });
     let panics = registry(|wf| async move {
         wf.run("price", Retry::default(), |_| ok("7".to_owned())).await?.parse::<u32>().unwrap();
-        Ok(wf.signal("go").await)
+        Ok(wf.receive_bytes("go").await)
     });
     for old in [other_type, panics] {
         let mut kit = started(new()).await;
@@ -118,16 +118,16 @@ async fn signal_that_came_just_before_a_panic_is_received_once() {
     let code = |panics: bool| {
         registry(move |wf| async move {
             let steps = async {
-                wf.signal("steps").await;
+                wf.receive_bytes("steps").await;
                 try_join(wf.step("a").run(|_| ok(())), wf.step("b").run(|_| ok(()))).await
             };
             let signal = async {
-                wf.signal("go").await;
+                wf.receive_bytes("go").await;
                 assert!(!panics, "boom");
                 Ok(())
             };
             try_join(steps, signal).await?;
-            Ok(wf.signal("go").await)
+            Ok(wf.receive_bytes("go").await)
         })
     };
     let log = MemoryLog::new();

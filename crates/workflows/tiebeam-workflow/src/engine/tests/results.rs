@@ -12,7 +12,7 @@ where
 {
     registry(move |wf| async move {
         let got = wf.run("fetch", Retry::default(), |_| ok(value)).await?;
-        wf.signal("go").await;
+        wf.receive_bytes("go").await;
         Ok(got.to_string().into())
     })
 }

@@ -42,7 +42,7 @@ async fn each_signal_counts_once_through_runs_restarts_and_repetitions() {
 #[tokio::test(start_paused = true)]
 async fn request_to_cancel_survives_the_end_of_a_run() {
     let kit = TestKit::start(registry(|wf| async move {
-        if wf.run_number() == 200 { Ok(wf.signal("never").await) } else { wf.continue_as_new(&()).await }
+        if wf.run_number() == 200 { Ok(wf.receive_bytes("never").await) } else { wf.continue_as_new(&()).await }
     }))
     .await;
     for yields in 0..12 {
@@ -85,7 +85,7 @@ async fn input_of_another_type_is_refused_before_the_run_ends() {
 #[tokio::test(start_paused = true)]
 async fn wait_in_a_kit_gives_up_after_many_runs() {
     let code = registry(|wf| async move {
-        if wf.run_number() > 2_000 { Ok(wf.signal("never").await) } else { wf.continue_as_new(&()).await }
+        if wf.run_number() > 2_000 { Ok(wf.receive_bytes("never").await) } else { wf.continue_as_new(&()).await }
     });
     let kit = TestKit::start(code).await;
     kit.workflows().start("i", "w", "").await.unwrap();

@@ -51,8 +51,8 @@ async fn sleep_continues_after_a_takeover() {
 async fn signals_are_kept_until_the_code_waits_for_them() {
     let code = || {
         registry(|wf| async move {
-            let first = wf.signal("approve").await;
-            let second = wf.signal("approve").await;
+            let first = wf.receive_bytes("approve").await;
+            let second = wf.receive_bytes("approve").await;
             Ok([first, second].concat().into())
         })
     };
@@ -72,7 +72,7 @@ async fn race_between_a_signal_and_a_timer_has_the_same_winner_on_replay() {
     let code = || {
         registry(|wf| async move {
             let approved = select_biased! {
-                _ = wf.signal("approve").fuse() => true,
+                _ = wf.receive_bytes("approve").fuse() => true,
                 () = wf.sleep(Duration::from_secs(10)).fuse() => false,
             };
             wf.sleep(Duration::from_secs(if approved { 1 } else { 60 })).await;
@@ -95,7 +95,7 @@ async fn cancelled_code_is_compensated() {
     let code = || {
         registry(|wf| async move {
             wf.step("a").compensate(|_| ok(())).run(|_| ok(())).await?;
-            wf.signal("never").await;
+            wf.receive_bytes("never").await;
             Ok(Bytes::new())
         })
     };
