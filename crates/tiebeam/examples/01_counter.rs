@@ -1,7 +1,6 @@
 //! Calls and casts: the methods of an actor are its messages.
 #![allow(clippy::print_stdout, reason = "an example shows what happens")]
 
-use std::error::Error;
 use std::time::Duration;
 
 use tiebeam::{CallError, Ctx, ExitReason, System};
@@ -44,7 +43,7 @@ impl Counter {
 }
 
 #[tokio::main]
-pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
+pub(crate) async fn main() -> tiebeam::Result<()> {
     let system = System::local();
     let counter = system.spawn::<Counter>(40).await?;
 

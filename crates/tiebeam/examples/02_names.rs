@@ -1,9 +1,7 @@
 //! Names: an address refers to one process, a name to the process that has it now.
 #![allow(clippy::print_stdout, reason = "an example shows what happens")]
 
-use std::error::Error;
-
-use tiebeam::{CallError, ExitReason, System};
+use tiebeam::{CallError, Error, ExitReason, System};
 
 struct Greeter {
     greeting: &'static str,
@@ -22,7 +20,7 @@ impl Greeter {
 }
 
 #[tokio::main]
-pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
+pub(crate) async fn main() -> tiebeam::Result<()> {
     let system = System::local();
 
     // The name is registered before `init` runs, so nobody sees the actor without it.
@@ -31,7 +29,7 @@ pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
 
     // Only one process can have a name.
     let second = system.starter().named("greeter").spawn::<Greeter>("salut").await;
-    println!("a second greeter: {}", second.err().ok_or("the name was free")?);
+    println!("a second greeter: {}", second.err().ok_or_else(|| Error::new("the name was free"))?);
 
     // `NamedAddr` looks up the name for each message.
     let greeter = system.named::<Greeter>(system.node(), "greeter");

@@ -1,8 +1,6 @@
 //! Links: linked actors end together, unless one of them traps exits.
 #![allow(clippy::print_stdout, reason = "an example shows what happens")]
 
-use std::error::Error;
-
 use tiebeam::{Addr, Ctx, ExitReason, Info, Pid, ReplyTo, System};
 
 /// Ends on request, or when a linked actor crashes.
@@ -75,7 +73,7 @@ impl Manager {
 }
 
 #[tokio::main]
-pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
+pub(crate) async fn main() -> tiebeam::Result<()> {
     let system = System::local();
 
     // Neither worker traps exits: when one crashes, the other ends with the same reason.

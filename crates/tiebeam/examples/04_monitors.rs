@@ -2,7 +2,6 @@
 #![allow(clippy::print_stdout, reason = "an example shows what happens")]
 
 use std::collections::VecDeque;
-use std::error::Error;
 
 use tiebeam::{Addr, Ctx, ExitReason, Info, Pid, Ref, ReplyTo, System};
 
@@ -86,7 +85,7 @@ impl User {
 }
 
 #[tokio::main]
-pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
+pub(crate) async fn main() -> tiebeam::Result<()> {
     let system = System::local();
     let lock = system.spawn::<Lock>(()).await?;
     let one = system.spawn::<User>(lock.clone()).await?;

@@ -1,7 +1,6 @@
 //! Supervisors: let an actor crash, and restart it from a known state.
 #![allow(clippy::print_stdout, reason = "an example shows what happens")]
 
-use std::error::Error;
 use std::time::Duration;
 
 use tiebeam::{CallError, ChildSpec, ExitReason, NamedAddr, Shutdown, Supervisor, SupervisorSpec, System};
@@ -38,7 +37,7 @@ async fn divide(divider: &NamedAddr<Divider>, a: u64, b: u64) -> Result<(u64, u6
 }
 
 #[tokio::main]
-pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
+pub(crate) async fn main() -> tiebeam::Result<()> {
     let system = System::local();
 
     // A child spec says how to start a child and how long it has to stop. This one registers the child's name.

@@ -1,10 +1,9 @@
 //! Dynamic supervisors: any number of children of one type, for example one per session.
 #![allow(clippy::print_stdout, reason = "an example shows what happens")]
 
-use std::error::Error;
 use std::time::Duration;
 
-use tiebeam::{ChildError, DynamicSpec, DynamicSupervisor, ExitReason, Intensity, Restart, System};
+use tiebeam::{ChildError, DynamicSpec, DynamicSupervisor, Error, ExitReason, Intensity, Restart, System};
 
 struct Session {
     user: String,
@@ -33,7 +32,7 @@ impl Session {
 }
 
 #[tokio::main]
-pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
+pub(crate) async fn main() -> tiebeam::Result<()> {
     let system = System::local();
 
     // A transient child is restarted after a crash, but not after a normal end.
@@ -53,7 +52,7 @@ pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
 
     // If `init` fails, the caller gets the error and no child is started.
     let refused = sessions.start_child(String::new()).await;
-    println!("refused: {}", refused.err().ok_or("it started")?);
+    println!("refused: {}", refused.err().ok_or_else(|| Error::new("it started"))?);
 
     // Children are independent: a crash affects only one of them. The restarted child has a new pid.
     let ended = system.wait(joe.pid());

@@ -1,7 +1,6 @@
 //! Deferred replies: reply later, reply to many callers at once, or let another actor reply.
 #![allow(clippy::print_stdout, reason = "an example shows what happens")]
 
-use std::error::Error;
 use std::future::IntoFuture;
 
 use tiebeam::{Addr, CallError, Ctx, ExitReason, ReplyTo, System};
@@ -63,7 +62,7 @@ impl Office {
 }
 
 #[tokio::main]
-pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
+pub(crate) async fn main() -> tiebeam::Result<()> {
     let system = System::local();
     let office = system.spawn::<Office>(()).await?;
 

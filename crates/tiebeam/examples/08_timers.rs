@@ -2,7 +2,6 @@
 #![allow(clippy::print_stdout, reason = "an example shows what happens")]
 
 use std::collections::BTreeMap;
-use std::error::Error;
 use std::time::Duration;
 
 use tiebeam::{Ctx, ExitReason, Info, ReplyTo, System, TimerId};
@@ -85,7 +84,7 @@ impl Cache {
 }
 
 #[tokio::main]
-pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
+pub(crate) async fn main() -> tiebeam::Result<()> {
     let system = System::local();
     let cache = system.spawn::<Cache>(()).await?;
 

@@ -1,7 +1,6 @@
 //! Bounded mailboxes: senders wait for a slow actor, or get an error.
 #![allow(clippy::print_stdout, reason = "an example shows what happens")]
 
-use std::error::Error;
 use std::time::Duration;
 
 use futures::FutureExt;
@@ -37,7 +36,7 @@ impl Printer {
 }
 
 #[tokio::main]
-pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
+pub(crate) async fn main() -> tiebeam::Result<()> {
     let system = System::local();
 
     // The default limit is `SystemConfig::mailbox_messages_max`, 1,024 messages.

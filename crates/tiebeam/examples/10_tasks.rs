@@ -2,7 +2,6 @@
 #![allow(clippy::print_stdout, reason = "an example shows what happens")]
 
 use std::collections::BTreeMap;
-use std::error::Error;
 use std::future::IntoFuture;
 
 use futures::channel::oneshot;
@@ -76,7 +75,7 @@ async fn fetch(url: &str) -> String {
 }
 
 #[tokio::main]
-pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
+pub(crate) async fn main() -> tiebeam::Result<()> {
     let system = System::local();
     let fetcher = system.spawn::<Fetcher>(()).await?;
 

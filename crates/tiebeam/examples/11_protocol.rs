@@ -1,7 +1,6 @@
 //! Protocols: call an actor without knowing its type.
 #![allow(clippy::print_stdout, reason = "an example shows what happens")]
 
-use std::error::Error;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -88,7 +87,7 @@ impl Weather for FixedWeather {
 }
 
 #[tokio::main]
-pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
+pub(crate) async fn main() -> tiebeam::Result<()> {
     let system = System::local();
 
     // The address of an actor that implements the protocol converts into an address of the protocol.

@@ -1,7 +1,6 @@
 //! State machines: the state determines how an event is handled. Events can be postponed until the state changes.
 #![allow(clippy::print_stdout, reason = "an example shows what happens")]
 
-use std::error::Error;
 use std::future::IntoFuture;
 use std::time::Duration;
 
@@ -85,7 +84,7 @@ impl StateMachine for Line {
 }
 
 #[tokio::main]
-pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
+pub(crate) async fn main() -> tiebeam::Result<()> {
     let system = System::local();
 
     // A state machine is an actor: it is spawned, called, cast to and supervised like any other.
@@ -99,7 +98,7 @@ pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
         }
         println!("dialling: {:?}", line.status().await?);
         line.cast(Message::Answered).await;
-        Ok::<_, Box<dyn Error>>(())
+        tiebeam::Result::<()>::Ok(())
     };
 
     let (hello, world, answered) = futures::join!(
@@ -109,7 +108,7 @@ pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
     );
     answered?;
 
-    let replies = (hello??, world??);
+    let replies = (hello?.map_err(tiebeam::Error::new)?, world?.map_err(tiebeam::Error::new)?);
     println!("both waited for the line, and kept their order: {replies:?}");
     assert_eq!(replies, ("hello (1)".to_owned(), "world (2)".to_owned()));
 

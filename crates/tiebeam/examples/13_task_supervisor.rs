@@ -1,7 +1,6 @@
 //! Task supervisors: tasks run in their own processes, and a crash is returned as an error.
 #![allow(clippy::print_stdout, reason = "an example shows what happens")]
 
-use std::error::Error;
 use std::future::pending;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -84,7 +83,7 @@ async fn run_stream(tasks: &Addr<TaskSupervisor>) {
 }
 
 #[tokio::main]
-pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
+pub(crate) async fn main() -> tiebeam::Result<()> {
     let system = System::local();
     let tasks = system.spawn::<TaskSupervisor>(DynamicSpec::default()).await?;
 

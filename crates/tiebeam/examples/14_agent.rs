@@ -2,17 +2,16 @@
 #![allow(clippy::print_stdout, reason = "an example shows what happens")]
 
 use std::collections::BTreeMap;
-use std::error::Error;
 use std::future::IntoFuture;
 
 use tiebeam::agent::Apply;
-use tiebeam::{Agent, CallError, ChildSpec, ExitReason, Supervisor, SupervisorSpec, System, multi_call};
+use tiebeam::{Agent, CallError, ChildSpec, Error, ExitReason, Supervisor, SupervisorSpec, System, multi_call};
 
 /// The number of hits of each page.
 type Hits = BTreeMap<String, u64>;
 
 #[tokio::main]
-pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
+pub(crate) async fn main() -> tiebeam::Result<()> {
     let system = System::local();
 
     // An agent starts with a value. Closures run in its process, one at a time.
@@ -48,7 +47,7 @@ pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
     // A restarted agent starts with the value from its child spec.
     let clicks = ChildSpec::new("clicks", |starter| starter.named("clicks").spawn::<Agent<u64>>(100));
     let root = system.spawn::<Supervisor>(SupervisorSpec::one_for_one().child(clicks)).await?;
-    let first = system.whereis("clicks").ok_or("clicks is not running")?;
+    let first = system.whereis("clicks").ok_or_else(|| Error::new("clicks is not running"))?;
     let clicks = system.addr::<Agent<u64>>(first);
     clicks.update(|clicks| *clicks += 1).await?;
     // A closure that panics ends the agent, not the caller. This one divides by zero.

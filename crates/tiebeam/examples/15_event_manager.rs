@@ -1,8 +1,6 @@
 //! Event managers: one process passes events to handlers that can be added and removed.
 #![allow(clippy::print_stdout, reason = "an example shows what happens")]
 
-use std::error::Error;
-
 use futures::channel::oneshot;
 use tiebeam::event_manager::{EventHandler, HandlerCall, HandlerExit, Next, Removal};
 use tiebeam::{Addr, Ctx, EventManager, ExitReason, Handler, System};
@@ -85,7 +83,7 @@ impl Handler<HandlerExit> for Owner {
 }
 
 #[tokio::main]
-pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
+pub(crate) async fn main() -> tiebeam::Result<()> {
     let system = System::local();
     let alarms: Alarms = system.spawn::<EventManager<Alarm>>(()).await?;
 

@@ -1,8 +1,6 @@
 //! Registries: find processes by keys of any type. A key can refer to one process or to many.
 #![allow(clippy::print_stdout, reason = "an example shows what happens")]
 
-use std::error::Error;
-
 use tiebeam::registry::{Keys, RegistryConfig, RegistryError};
 use tiebeam::{Addr, CallError, Ctx, ExitReason, Registry, Supervisor, SupervisorSpec, System};
 
@@ -55,7 +53,7 @@ fn publish(system: &System, topics: &Topics, topic: &str, text: &str, is_urgent:
 }
 
 #[tokio::main]
-pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
+pub(crate) async fn main() -> tiebeam::Result<()> {
     let system = System::local();
 
     // A supervisor runs two registries: one for topics, whose keys can have many processes, and one with unique keys.

@@ -1,9 +1,7 @@
 //! Overflow policies: what happens to messages when a mailbox is full, and who is notified.
 #![allow(clippy::print_stdout, reason = "an example shows what happens")]
 
-use std::error::Error;
-
-use tiebeam::{Addr, CallError, ExitReason, Overflow, System};
+use tiebeam::{Addr, CallError, Error, ExitReason, Overflow, System};
 
 const CAPACITY: u32 = 3;
 const SENT: u64 = 5;
@@ -30,7 +28,7 @@ impl Gauge {
 }
 
 /// Starts a suspended gauge, so that its mailbox fills up.
-async fn suspended_gauge(system: &System, overflow: Overflow) -> Result<Addr<Gauge>, Box<dyn Error>> {
+async fn suspended_gauge(system: &System, overflow: Overflow) -> tiebeam::Result<Addr<Gauge>> {
     let gauge = system.starter().mailbox_messages_max(CAPACITY).overflow(overflow).spawn::<Gauge>(()).await?;
     system.suspend(gauge.pid()).await?;
     Ok(gauge)
@@ -48,7 +46,7 @@ struct Outcome {
 }
 
 /// Sends more samples than fit to a gauge with this policy, and reports what became of them.
-async fn flood(system: &System, overflow: Overflow) -> Result<Outcome, Box<dyn Error>> {
+async fn flood(system: &System, overflow: Overflow) -> tiebeam::Result<Outcome> {
     let gauge = suspended_gauge(system, overflow).await?;
     let results: Vec<_> = (1..=SENT).map(|value| gauge.try_sample(value)).collect();
     let overloaded = results.iter().filter(|results| **results == Err(CallError::Overloaded)).count();
@@ -60,7 +58,7 @@ async fn flood(system: &System, overflow: Overflow) -> Result<Outcome, Box<dyn E
     }
     let seen = gauge.seen().await?;
 
-    let info = system.process_info(gauge.pid()).ok_or("the gauge is not running")?;
+    let info = system.process_info(gauge.pid()).ok_or_else(|| Error::new("the gauge is not running"))?;
     let outcome = Outcome { overloaded, refused: info.refused, dropped: info.dropped, seen };
     println!("{overflow:?}: {outcome:?}");
     gauge.stop(ExitReason::Normal).await?;
@@ -68,7 +66,7 @@ async fn flood(system: &System, overflow: Overflow) -> Result<Outcome, Box<dyn E
 }
 
 #[tokio::main]
-pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
+pub(crate) async fn main() -> tiebeam::Result<()> {
     let system = System::local();
 
     // `Block`, the default: senders that can wait do so, and `try_` methods return an error. No message is lost without

@@ -1,9 +1,7 @@
 //! Inspection: read the state of a running actor, suspend it, and trace its messages.
 #![allow(clippy::print_stdout, reason = "an example shows what happens")]
 
-use std::error::Error;
-
-use tiebeam::{Actor, CallError, Ctx, ExitReason, Handler, ProcessStatus, System, TraceKind, TraceLimits};
+use tiebeam::{Actor, CallError, Ctx, Error, ExitReason, Handler, ProcessStatus, System, TraceKind, TraceLimits};
 
 /// `get_state` requires `Clone`.
 #[derive(Clone, Debug, PartialEq)]
@@ -37,13 +35,13 @@ impl Handler<Pay> for Till {
 }
 
 #[tokio::main]
-pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
+pub(crate) async fn main() -> tiebeam::Result<()> {
     let system = System::local();
     let till = system.starter().named("till").spawn::<Till>(100).await?;
     till.call(Pay(50)).await?;
 
     // `process_info` works for any actor type and sends no message.
-    let info = system.process_info(till.pid()).ok_or("the till is not running")?;
+    let info = system.process_info(till.pid()).ok_or_else(|| Error::new("the till is not running"))?;
     println!("{:?} is a {}, has handled {}, traps exits: {}", info.names, info.kind, info.handled, info.traps_exit);
     assert_eq!(info.handled, 1);
     println!("its status: {:?}", system.status_text(till.pid()).await?);
@@ -51,7 +49,7 @@ pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
     // A suspended process handles no messages. `suspend` returns after the current handler has finished.
     system.suspend(till.pid()).await?;
     till.try_cast(Pay(7))?;
-    let info = system.process_info(till.pid()).ok_or("the till is not running")?;
+    let info = system.process_info(till.pid()).ok_or_else(|| Error::new("the till is not running"))?;
     println!("{:?}, has still handled {}", info.status, info.handled);
     assert_eq!((info.status, info.handled), (ProcessStatus::Suspended, 1));
 

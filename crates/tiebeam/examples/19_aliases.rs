@@ -1,7 +1,6 @@
 //! Aliases: additional addresses that an actor can deactivate, and addresses whose messages have priority.
 #![allow(clippy::print_stdout, reason = "an example shows what happens")]
 
-use std::error::Error;
 use std::future::IntoFuture;
 
 use tiebeam::{Alias, CallError, Ctx, ReplyTo, System};
@@ -56,7 +55,7 @@ impl Broker {
 }
 
 #[tokio::main]
-pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
+pub(crate) async fn main() -> tiebeam::Result<()> {
     let system = System::local();
     let broker = system.spawn::<Broker>(()).await?;
 

@@ -1,8 +1,6 @@
 //! Code change: a new actor continues with the state of an old one, possibly with newer code.
 #![allow(clippy::print_stdout, reason = "an example shows what happens")]
 
-use std::error::Error;
-
 use tiebeam::{ExitReason, System};
 
 /// The current version. In practice the two versions are different builds, and the exported state is stored in a file.
@@ -96,7 +94,7 @@ mod new {
 }
 
 #[tokio::main]
-pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
+pub(crate) async fn main() -> tiebeam::Result<()> {
     // The macro generates a client trait for each actor. It gives the actor's addresses their methods.
     use new::PollClient as _;
     use old::PollClient as _;

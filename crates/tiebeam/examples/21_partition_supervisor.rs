@@ -2,10 +2,9 @@
 #![allow(clippy::print_stdout, reason = "an example shows what happens")]
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::error::Error;
 
 use tiebeam::{
-    AutoShutdown, CallError, ChildSpec, Ctx, ExitReason, PartitionSupervisor, Supervisor, SupervisorSpec, System,
+    AutoShutdown, CallError, ChildSpec, Ctx, Error, ExitReason, PartitionSupervisor, Supervisor, SupervisorSpec, System,
 };
 
 /// Counts clicks per user. A single actor of this type would be a bottleneck.
@@ -54,7 +53,7 @@ impl Sale {
 }
 
 #[tokio::main]
-pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
+pub(crate) async fn main() -> tiebeam::Result<()> {
     let system = System::local();
 
     // A handle. It creates the child spec of the supervisor, and finds the children while the supervisor runs.
@@ -100,7 +99,7 @@ pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
     // Only the users of that partition are forgotten, and user 1 has clicked again.
     let mut left = 0;
     for number in 0..clicks.count() {
-        left += clicks.partition(number).ok_or("no such partition")?.users().await?;
+        left += clicks.partition(number).ok_or_else(|| Error::new("no such partition"))?.users().await?;
     }
     println!("users known before: {}, now: {left}", users.len());
     assert_eq!(left, users.len() - lost + 1);

@@ -1,11 +1,10 @@
 //! Guards: protect calls to a service that fails, is slow or is overloaded.
 #![allow(clippy::print_stdout, reason = "an example shows what happens")]
 
-use std::error::Error;
 use std::time::Duration;
 
 use tiebeam::guard::{BreakerConfig, BulkheadConfig, Guard, GuardError, Retry};
-use tiebeam::{Addr, System};
+use tiebeam::{Addr, Error, System};
 
 /// The bank of a shop. It is closed at first.
 struct Bank {
@@ -39,7 +38,7 @@ async fn charge(bank: &Addr<Bank>, cents: u32) -> Result<u32, String> {
 }
 
 #[tokio::main]
-pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
+pub(crate) async fn main() -> tiebeam::Result<()> {
     let system = System::local();
     let bank = system.spawn::<Bank>(()).await?;
 
@@ -56,7 +55,7 @@ pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
         match payments.call(|| charge(&bank, 100)).await {
             Err(GuardError::Call(error)) => println!("customer {customer}: the bank says {error}"),
             Err(error) => println!("customer {customer}: {error}"),
-            Ok(_) => return Err("nobody can pay at a closed bank".into()),
+            Ok(_) => return Err(Error::new("nobody can pay at a closed bank")),
         }
     }
 

@@ -1,7 +1,6 @@
 //! Pools: many callers share a few expensive workers.
 #![allow(clippy::print_stdout, reason = "an example shows what happens")]
 
-use std::error::Error;
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -45,7 +44,7 @@ impl Connection {
 }
 
 #[tokio::main]
-pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
+pub(crate) async fn main() -> tiebeam::Result<()> {
     let timeout = Duration::from_secs(1);
     let system = System::local();
 

@@ -6,8 +6,6 @@
 //! cargo run -p tiebeam --features cluster --example cluster
 #![allow(clippy::print_stdout, reason = "an example shows what happens")]
 
-use std::error::Error;
-
 use tiebeam::cluster::{Cluster, MemberEvent};
 use tiebeam::config::Config;
 use tiebeam::config::local::{self, Ports};
@@ -87,7 +85,7 @@ async fn until_up(cluster: &Cluster, node: NodeId) {
 }
 
 #[tokio::main]
-pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
+pub(crate) async fn main() -> tiebeam::Result<()> {
     // Creates a certificate authority, and a certificate and a configuration for each node.
     let dir = std::env::temp_dir().join(format!("tiebeam-example-cluster-{}", std::process::id()));
     let layouts = local::lay_out(&dir, 3, 0, Ports::Free, |_| String::new())?;

@@ -1,7 +1,6 @@
 //! Ports: a Python program as a supervised actor. `worker.py` is the program.
 #![allow(clippy::print_stdout, reason = "an example shows what happens")]
 
-use std::error::Error;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -20,7 +19,7 @@ struct Counted {
 }
 
 #[tokio::main]
-pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
+pub(crate) async fn main() -> tiebeam::Result<()> {
     let timeout = Duration::from_secs(30);
     let system = System::local();
 

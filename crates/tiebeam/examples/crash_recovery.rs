@@ -3,13 +3,12 @@
 //! cargo run -p tiebeam --features durable --example crash_recovery
 #![allow(clippy::print_stdout, reason = "an example shows what happens")]
 
-use std::error::Error;
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use tiebeam::Node;
 use tiebeam::topics::{ReadOptions, Record, Start};
+use tiebeam::{Error, Node};
 
 /// Set for the second process, to the directory of its node.
 const WRITER_DIR: &str = "CRASH_RECOVERY_DIR";
@@ -19,7 +18,7 @@ const KILL_AFTER: usize = 50;
 
 /// Publishes orders until the process is killed, and confirms each on the standard output.
 #[tokio::main]
-async fn publish(dir: &Path) -> Result<(), Box<dyn Error>> {
+async fn publish(dir: &Path) -> tiebeam::Result<()> {
     let node = Node::embedded(dir).await?;
     let topics = node.handle().topics();
     topics.create("orders", 1).await?;
@@ -32,11 +31,11 @@ async fn publish(dir: &Path) -> Result<(), Box<dyn Error>> {
 }
 
 /// Runs `writer`, kills it in the middle of its work, and returns how many orders it had confirmed.
-fn crash(writer: &mut Command) -> Result<usize, Box<dyn Error>> {
+fn crash(writer: &mut Command) -> tiebeam::Result<usize> {
     let mut writer = writer.stdout(Stdio::piped()).spawn()?;
-    let lines = BufReader::new(writer.stdout.take().ok_or("the writer has no output")?).lines();
+    let lines = BufReader::new(writer.stdout.take().ok_or_else(|| Error::new("the writer has no output"))?).lines();
     let mut confirmations = lines.map_while(Result::ok).filter(|line| line.contains("confirmed"));
-    confirmations.nth(KILL_AFTER - 1).ok_or("the writer has ended by itself")?;
+    confirmations.nth(KILL_AFTER - 1).ok_or_else(|| Error::new("the writer has ended by itself"))?;
 
     // SIGKILL: the node can't flush or close anything.
     writer.kill()?;
@@ -47,7 +46,7 @@ fn crash(writer: &mut Command) -> Result<usize, Box<dyn Error>> {
 
 /// Starts a node on the same directory. There is no repair step: a start always continues from the log.
 #[tokio::main]
-async fn recover(dir: &Path, confirmed: usize) -> Result<(), Box<dyn Error>> {
+async fn recover(dir: &Path, confirmed: usize) -> tiebeam::Result<()> {
     let node = Node::embedded(dir).await?;
     let topics = node.handle().topics();
 
@@ -74,7 +73,7 @@ async fn recover(dir: &Path, confirmed: usize) -> Result<(), Box<dyn Error>> {
 }
 
 /// Runs the example. `this_program` starts it once more, as the process that is killed.
-pub(crate) fn run(this_program: &mut Command) -> Result<(), Box<dyn Error>> {
+pub(crate) fn run(this_program: &mut Command) -> tiebeam::Result<()> {
     if let Some(dir) = std::env::var_os(WRITER_DIR) {
         return publish(dir.as_ref());
     }
@@ -85,6 +84,6 @@ pub(crate) fn run(this_program: &mut Command) -> Result<(), Box<dyn Error>> {
     result
 }
 
-fn main() -> Result<(), Box<dyn Error>> {
+fn main() -> tiebeam::Result<()> {
     run(&mut Command::new(std::env::current_exe()?))
 }

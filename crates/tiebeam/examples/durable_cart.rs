@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
-use tiebeam::Node;
+use tiebeam::{Error, Node};
 
 #[derive(Default, Serialize, Deserialize)]
 struct Cart {
@@ -23,9 +23,9 @@ impl Cart {
 }
 
 #[tokio::main]
-async fn main() -> Result<(), Box<dyn std::error::Error>> {
+async fn main() -> tiebeam::Result<()> {
     let node = Node::embedded_with("data", vec![Arc::new(Cart::APP)]).await?;
-    let item = std::env::args().nth(1).ok_or("name an item")?;
+    let item = std::env::args().nth(1).ok_or_else(|| Error::new("name an item"))?;
 
     // The call returns once the new state is on the disk.
     let items = node.handle().durable::<Cart>().get("ada").add(item).await?;

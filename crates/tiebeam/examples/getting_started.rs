@@ -4,8 +4,6 @@
 //! cargo run -p tiebeam --features durable --example getting_started -- buy
 #![allow(clippy::print_stdout, reason = "an example shows what happens")]
 
-use std::error::Error;
-
 use tiebeam::{ChildSpec, Node};
 
 struct Stock {
@@ -42,7 +40,7 @@ impl Customer {
     }
 }
 
-async fn shop() -> Result<(), Box<dyn Error>> {
+async fn shop() -> tiebeam::Result<()> {
     let node = Node::embedded_with("data", vec![std::sync::Arc::new(Customer::APP)]).await?;
     let stock = ChildSpec::new("stock", |starter| starter.named("stock").spawn::<Stock>(10));
     node.handle().supervise(stock).await?;
@@ -53,7 +51,7 @@ async fn shop() -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-async fn buy() -> Result<(), Box<dyn Error>> {
+async fn buy() -> tiebeam::Result<()> {
     let node = Node::join_embedded("data").await?;
     let stock = node.handle().system().named::<Stock>(tiebeam::NodeId(1), "stock");
     println!("pears left: {:?}", stock.take(4).await);
@@ -65,7 +63,7 @@ async fn buy() -> Result<(), Box<dyn Error>> {
 }
 
 #[tokio::main]
-async fn main() -> Result<(), Box<dyn Error>> {
+async fn main() -> tiebeam::Result<()> {
     match std::env::args().nth(1).as_deref() {
         Some("buy") => buy().await,
         _ => shop().await,

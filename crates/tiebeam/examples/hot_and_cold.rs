@@ -3,7 +3,6 @@
 //! cargo run -p tiebeam --features durable --example hot_and_cold
 #![allow(clippy::print_stdout, reason = "an example shows what happens")]
 
-use std::error::Error;
 use std::path::Path;
 use std::time::Duration;
 
@@ -16,7 +15,7 @@ use tiebeam::topics::{PublishError, ReadOptions, Record, Start, Topics};
 const READINGS: usize = 100;
 
 /// Starts a node with a second directory for topics, named `archive`. In production it is on another volume.
-async fn start(dir: &Path) -> Result<Node, Box<dyn Error>> {
+async fn start(dir: &Path) -> tiebeam::Result<Node> {
     let section = format!("[topics.directories]\narchive = {:?}\n", dir.join("archive"));
     let nodes = local::lay_out(&dir.join("cluster"), 1, 0, Ports::Free, |_| section.clone())?;
     let config = Config::read(Some(&nodes[0].config))?;
@@ -24,7 +23,7 @@ async fn start(dir: &Path) -> Result<Node, Box<dyn Error>> {
 }
 
 /// Reads a topic until it has seen the record `last`, and returns how many came before it.
-async fn count_before(topics: &Topics, topic: &str, last: &str) -> Result<usize, Box<dyn Error>> {
+async fn count_before(topics: &Topics, topic: &str, last: &str) -> tiebeam::Result<usize> {
     let mut cursor = topics.cursor(topic, Start::Beginning, None).await?;
     let mut count = 0;
     let options = ReadOptions { wait: Duration::from_secs(30), ..ReadOptions::default() };
@@ -42,7 +41,7 @@ async fn count_before(topics: &Topics, topic: &str, last: &str) -> Result<usize,
 }
 
 /// Creates both topics and the flow between them, and publishes readings.
-async fn publish_readings(dir: &Path) -> Result<(), Box<dyn Error>> {
+async fn publish_readings(dir: &Path) -> tiebeam::Result<()> {
     let node = start(dir).await?;
     let topics = node.handle().topics();
 
@@ -63,7 +62,7 @@ async fn publish_readings(dir: &Path) -> Result<(), Box<dyn Error>> {
 }
 
 /// Starts the node again. Only the cold topic still has the readings.
-async fn count_after_restart(dir: &Path) -> Result<(), Box<dyn Error>> {
+async fn count_after_restart(dir: &Path) -> tiebeam::Result<()> {
     let node = start(dir).await?;
     let topics = node.handle().topics();
 
@@ -84,13 +83,13 @@ async fn count_after_restart(dir: &Path) -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-async fn run(dir: &Path) -> Result<(), Box<dyn Error>> {
+async fn run(dir: &Path) -> tiebeam::Result<()> {
     publish_readings(dir).await?;
     count_after_restart(dir).await
 }
 
 #[tokio::main]
-pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
+pub(crate) async fn main() -> tiebeam::Result<()> {
     let dir = std::env::temp_dir().join(format!("tiebeam-example-hot-and-cold-{}", std::process::id()));
     let result = run(&dir).await;
     std::fs::remove_dir_all(&dir)?;

@@ -4,7 +4,6 @@
 //! `cargo run --release -p tiebeam --example pipeline -- --rate 200000 --failures 0.01 --seconds 10`
 #![allow(clippy::print_stdout, reason = "an example shows what happens")]
 
-use std::error::Error;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -62,18 +61,18 @@ impl Consumer for Total {
 }
 
 /// Returns the number after an option such as `--rate`.
-fn option(name: &str, default: f64) -> Result<f64, Box<dyn Error>> {
+fn option(name: &str, default: f64) -> tiebeam::Result<f64> {
     let mut args = std::env::args().skip_while(|arg| arg != name);
     if args.next().is_none() {
         return Ok(default);
     }
 
-    let value = args.next().ok_or_else(|| format!("{name} needs a number"))?;
-    value.parse().map_err(|error| format!("{name} is {value:?}: {error}").into())
+    let value = args.next().ok_or_else(|| tiebeam::Error::new(format!("{name} needs a number")))?;
+    value.parse().map_err(|error| tiebeam::Error::new(format!("{name} is {value:?}: {error}")))
 }
 
 #[tokio::main]
-pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
+pub(crate) async fn main() -> tiebeam::Result<()> {
     let rate = option("--rate", 50_000.0)?;
     let failures = option("--failures", 0.01)?;
     let seconds = option("--seconds", 2.0)?;

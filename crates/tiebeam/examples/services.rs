@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use tiebeam::kv::Keys;
 use tiebeam::workflow::{AttemptError, Wf, WorkflowError};
-use tiebeam::{Handle, Node};
+use tiebeam::{Error, Handle, Node};
 use tokio::sync::mpsc;
 
 /// Reserves a seat. The payment fails, so the workflow releases the seat again.
@@ -35,7 +35,7 @@ async fn release(node: Handle, reservation: String) -> Result<(), AttemptError> 
 }
 
 #[tokio::main]
-pub(crate) async fn main() -> Result<(), Box<dyn std::error::Error>> {
+pub(crate) async fn main() -> tiebeam::Result<()> {
     let node = Node::in_memory_with(vec![Arc::new(ORDER)]).await?;
     let kv = node.handle().kv();
     let topics = node.handle().topics();
@@ -48,7 +48,8 @@ pub(crate) async fn main() -> Result<(), Box<dyn std::error::Error>> {
         println!("{:?}", reservations.next().await?.changes);
     }
 
-    let ended = workflows.wait("order-1", Duration::from_secs(10)).await?.ok_or("the workflow is gone")?;
+    let ended =
+        workflows.wait("order-1", Duration::from_secs(10)).await?.ok_or_else(|| Error::new("the workflow is gone"))?;
     println!("the order is {:?}", ended.view.status);
 
     // A consumer group handles each record of a topic.
@@ -63,7 +64,7 @@ pub(crate) async fn main() -> Result<(), Box<dyn std::error::Error>> {
     });
     let counter = counter.await?;
     for _ in 0..1_000 {
-        visits.recv().await.ok_or("the counter has stopped")?;
+        visits.recv().await.ok_or_else(|| Error::new("the counter has stopped"))?;
     }
 
     counter.stop().await;

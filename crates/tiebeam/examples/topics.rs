@@ -21,7 +21,7 @@ async fn handle_order(order: Delivery, accepted: mpsc::Sender<String>) -> Result
 }
 
 #[tokio::main]
-pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
+pub(crate) async fn main() -> tiebeam::Result<()> {
     // `Node::embedded` keeps its data in a directory; this node keeps it in memory.
     let node = Node::in_memory().await?;
     let topics = node.handle().topics();
@@ -55,7 +55,7 @@ pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
     });
     let auditor = auditor.await?;
 
-    let failed = letters.recv().await.ok_or("the auditor has stopped")?;
+    let failed = letters.recv().await.ok_or_else(|| tiebeam::Error::new("the auditor has stopped"))?;
     println!("{:?} failed: {:?}", failed.value, failed.header("tiebeam-error"));
     assert_eq!(failed.header("tiebeam-error").map(|error| &error[..]), Some(&b"there is no ten apples"[..]));
 

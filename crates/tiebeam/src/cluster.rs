@@ -3,7 +3,7 @@
 //! [`Cluster`] is the API ([`Handle::cluster`](crate::Handle::cluster)). It has a method for each module below:
 //!
 //! ```no_run
-//! # async fn example(cluster: tiebeam::cluster::Cluster) -> Result<(), Box<dyn std::error::Error>> {
+//! # async fn example(cluster: tiebeam::cluster::Cluster) -> tiebeam::Result<()> {
 //! use std::time::Duration;
 //! use tiebeam::cluster::rpc::Function;
 //!

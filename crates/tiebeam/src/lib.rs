@@ -31,7 +31,7 @@
 //! }
 //!
 //! #[tokio::main]
-//! async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! async fn main() -> tiebeam::Result<()> {
 //!     let system = System::local();
 //!     let counter = system.spawn::<Counter>(40).await?;
 //!     assert_eq!(counter.add(2).await?, 42);
@@ -379,7 +379,7 @@ pub use tiebeam_macros::durable;
 /// }
 ///
 /// # #[tokio::main]
-/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # async fn main() -> tiebeam::Result<()> {
 /// let system = System::local();
 /// let bank = system.spawn::<Bank>(()).await?;
 /// assert!(!is_rich(&bank.into()).await?);

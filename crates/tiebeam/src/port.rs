@@ -8,7 +8,7 @@
 //! use tiebeam::port::{Port, PortClient, PortConfig, Protocol};
 //!
 //! #[tokio::main]
-//! async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! async fn main() -> tiebeam::Result<()> {
 //!     let script = r#"while read -r _ id name; do echo "reply $id hello, $name"; done"#;
 //!     let config = PortConfig::new("sh").args(["-c", script]).protocol(Protocol::Lines);
 //!     let port = System::local().spawn::<Port>(config).await?;

@@ -4,7 +4,7 @@
 //! ([`Client::topics`](crate::Client::topics)):
 //!
 //! ```no_run
-//! # async fn example(topics: tiebeam::topics::Topics) -> Result<(), Box<dyn std::error::Error>> {
+//! # async fn example(topics: tiebeam::topics::Topics) -> tiebeam::Result<()> {
 //! use tiebeam::topics::Record;
 //!
 //! topics.create("orders", 3).await?;

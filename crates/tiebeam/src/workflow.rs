@@ -17,7 +17,7 @@
 //!     Ok(format!("invoice {invoice} for {customer}"))
 //! }
 //!
-//! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
+//! # async fn example() -> tiebeam::Result<()> {
 //! let node = Node::in_memory_with(vec![Arc::new(ORDER)]).await?;
 //! let workflows = node.handle().workflows();
 //! println!("{}", workflows.start(&ORDER, "order-1", &"Ada".to_owned()).await?.result().await?);

@@ -2,10 +2,12 @@
 
 use std::fmt;
 
+use tiebeam::actor::ActorError;
 use tiebeam::durable::DurableError;
+use tiebeam::supervisor::ChildError;
 use tiebeam::topics::{self, PermanentError, ProcessError, TopicError};
 use tiebeam::workflow::{self, Registry, Status, TestKit, Wf};
-use tiebeam::{ActorError, CallError, ChildError, Error, Node};
+use tiebeam::{CallError, Error, Node};
 
 /// Returns whether the error is retryable, and whether its request may have been done.
 fn advice(error: impl Into<Error>) -> (bool, bool) {
@@ -63,7 +65,7 @@ fn permanent_error_stays_permanent_for_a_consumer() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn different_requests_of_an_area_share_its_error() -> tiebeam::Result<()> {
-    let node = Node::in_memory().await?;
+    let node = Node::builder().in_memory().start().await?;
     let topics = node.handle().topics();
 
     let announce = async || -> Result<(), topics::Error> {

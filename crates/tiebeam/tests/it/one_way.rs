@@ -10,7 +10,7 @@ const HOUR: Duration = Duration::from_secs(60 * 60);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn topic_is_created_with_its_options() {
-    let node = Node::in_memory().await.unwrap();
+    let node = Node::builder().in_memory().start().await.unwrap();
     let topics = node.handle().topics();
 
     let retention = Retention { max_age_ms: Some(60_000), ..Retention::default() };
@@ -27,7 +27,7 @@ async fn topic_is_created_with_its_options() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn update_of_a_topic_makes_all_its_changes_or_none() {
-    let node = Node::in_memory().await.unwrap();
+    let node = Node::builder().in_memory().start().await.unwrap();
     let topics = node.handle().topics();
     topics.create("clicks", 1).set("retention.ms", 60_000).set("segment.ms", 5_000).await.unwrap();
 
