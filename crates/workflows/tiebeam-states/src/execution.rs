@@ -14,6 +14,7 @@ mod compensation;
 mod event;
 mod failed_map;
 mod files;
+mod keys;
 mod map_run;
 mod outcome;
 mod redrive;
@@ -85,6 +86,8 @@ pub struct Execution {
     last_id: u64,
     /// How many states were entered.
     entries: u64,
+    /// The number in the idempotency key of each entry that may still need one.
+    key_numbers: BTreeMap<u64, u64>,
     /// An upper bound of the memory of all values and branches that states have created.
     created_bytes: usize,
     branches: BTreeMap<BranchId, Branch>,
@@ -136,6 +139,7 @@ impl Execution {
             events_max: EVENTS_MAX,
             last_id: 0,
             entries: 0,
+            key_numbers: BTreeMap::new(),
             created_bytes: 0,
             branches: BTreeMap::new(),
             ready: VecDeque::new(),

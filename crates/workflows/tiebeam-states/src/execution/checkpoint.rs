@@ -29,6 +29,7 @@ impl Execution {
     /// its open `tasks`. From now on, the reports of its map runs only count the iterations that have succeeded so far.
     pub fn checkpoint(&mut self, tasks: &[TaskRequest]) -> Vec<u8> {
         self.map_runs.shorten();
+        self.forget_key_numbers();
 
         let mut to = Encoder::new(&self.machine);
         to.put(&self.revision);
@@ -106,11 +107,13 @@ impl Execution {
         let waiting = self.branches.iter().filter(|(_, branch)| !branch.callbacks.is_empty());
         let callbacks: BTreeMap<_, _> = waiting.map(|(id, branch)| (*id, branch.callbacks.clone())).collect();
 
+        to.put(&self.key_numbers);
         to.put(&Random::new(self.identity.seed));
         to.put(&callbacks);
     }
 
     fn decode_repetitions(&mut self, from: &mut Decoder<'_>) -> Option<()> {
+        self.key_numbers = from.take()?;
         self.identity.seed = from.take::<Random>()?.seed();
         for (id, callbacks) in from.take::<BTreeMap<BranchId, _>>()? {
             self.branches.get_mut(&id)?.callbacks = callbacks;

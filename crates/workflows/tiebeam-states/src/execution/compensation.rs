@@ -9,6 +9,7 @@ use std::sync::Arc;
 use tiebeam_expressions::work::Work;
 
 use super::branch::BranchId;
+use super::keys::Purpose;
 use super::repetition::{Sequence, has_idempotency_key};
 use super::{Event, Execution, Outcome, Output, Phase, Revision, TaskId, TaskRequest, TimerId};
 use crate::definition::{Compensation, State, StateKind, Task};
@@ -195,7 +196,7 @@ impl Execution {
         let input = Value::object([
             ("Input", compensable.input.clone()),
             ("Output", compensable.output.clone()),
-            ("Key", format!("{}/{entry}", self.identity.id).into()),
+            ("Key", format!("{}/{}", self.identity.id, self.key_number(entry)).into()),
         ]);
         let mut scope = ExpressionScope {
             context: &compensable.context,
@@ -233,7 +234,7 @@ impl Execution {
         let Some(undoing) = &mut self.undoing else { return };
         undoing.step = Step::Task(task, timer);
         let attempt = 1 + undoing.retries.iter().sum::<u64>();
-        let token = self.next_token();
+        let token = self.token_of_attempt(&compensation.resource, entry, attempt, Purpose::Compensation);
         self.outputs.push(Output::StartTask(Box::new(TaskRequest {
             id: task,
             state,

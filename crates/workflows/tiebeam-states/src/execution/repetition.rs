@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use super::branch::{Branch, BranchId};
+use super::keys::{Purpose, fnv1a, starts_workflow};
 use super::{Execution, Revision, TaskRequest};
 use crate::definition::{Resource, State};
 use crate::failure::Failure;
@@ -31,7 +32,8 @@ impl Execution {
         let shows_token = resource.waits_for_token() || resource.waits_for_job();
         let is_repeated = self.revision >= Revision::Fourth && has_idempotency_key(resource);
         let Some(branch) = self.branches.get(&id).filter(|_| is_repeated) else {
-            let token = self.next_token();
+            let (entry, attempt) = self.entry_and_attempt(id);
+            let token = self.token_of_attempt(resource, entry, attempt, Purpose::Task);
             let input = self.effective_input(id, state, shows_token.then_some(&*token))?;
             return Ok((token, input));
         };
@@ -51,9 +53,9 @@ impl Execution {
     }
 
     /// Returns random numbers that are the same for all attempts within one entry into a state.
-    pub(super) const fn random_of_entry(&self, entry: u64, sequence: Sequence) -> Random {
+    pub(super) fn random_of_entry(&self, entry: u64, sequence: Sequence) -> Random {
         let [state, salt] = self.identity.seed;
-        let mut seeds = Random::new([state, salt ^ ((entry << 2) | sequence as u64)]);
+        let mut seeds = Random::new([state, salt ^ ((self.key_number(entry) << 2) | sequence as u64)]);
         Random::new([seeds.next(), seeds.next()])
     }
 
@@ -69,11 +71,7 @@ impl Execution {
 
 /// A worker gets no key, and each attempt to start a workflow may start one of its own, as in AWS Step Functions.
 pub(super) fn has_idempotency_key(resource: &Resource) -> bool {
-    match resource {
-        Resource::Activity(_) => false,
-        Resource::Service { service, action, .. } => !(&**service == "states" && action.starts_with("startExecution")),
-        Resource::Lambda(_) | Resource::Other(_) => true,
-    }
+    !matches!(resource, Resource::Activity(_)) && !starts_workflow(resource)
 }
 
 impl TaskRequest {
@@ -82,9 +80,4 @@ impl TaskRequest {
     pub fn input_hash(&self) -> u64 {
         fnv1a(&self.input.to_string().replace(&*self.token, ""))
     }
-}
-
-/// Returns the 64-bit hash FNV-1a, which is the same in every release and on every machine.
-fn fnv1a(text: &str) -> u64 {
-    text.bytes().fold(0xcbf2_9ce4_8422_2325, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3))
 }

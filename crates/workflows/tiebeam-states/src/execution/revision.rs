@@ -34,6 +34,7 @@ pub enum Revision {
     ///
     /// - A number that is too long for a 64-bit integer and for a double keeps its digits.
     /// - All attempts of a task or a compensation get the same token, random values and time in their parameters.
+    /// - Each branch numbers the keys of its own tasks, and a child without a `Name` is named after that number.
     #[default]
     Fourth,
 }

@@ -74,6 +74,7 @@ impl Execution {
             return self.end_full(id);
         }
 
+        self.number_entry(id, self.entries + 1);
         let Some(branch) = self.branches.get_mut(&id) else { return };
         let state = branch.state();
         self.entries += 1;

@@ -9,6 +9,7 @@ mod compensation;
 mod expressions;
 mod histories;
 mod jsonata;
+mod keys;
 mod limits;
 mod long_numbers;
 mod masks;

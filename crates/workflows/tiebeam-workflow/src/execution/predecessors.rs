@@ -95,7 +95,8 @@ impl ExecutionState {
 
     /// Returns the idempotency key of a task.
     pub(crate) fn key(&self, request: &TaskRequest) -> String {
-        let own = format!("{}/{}", self.identity.id, request.entry);
+        let number = self.execution.as_ref().map_or(request.entry, |execution| execution.key_number(request.entry));
+        let own = format!("{}/{number}", self.identity.id);
         if is_file_task(&request.resource) && !request.is_compensation {
             // A map reads and writes several files in one entry into its state.
             return format!("{own}/{}", request.id.0);

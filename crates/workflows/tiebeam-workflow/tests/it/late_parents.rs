@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use tiebeam_workflow::{ChildWorkflow, Registry, Status, TaskError, TestKit};
+use tiebeam_workflow::{ChildWorkflow, InstanceFilter, Registry, Status, TaskError, TestKit};
 
 const MINUTE: Duration = Duration::from_secs(60);
 
@@ -74,4 +74,31 @@ async fn child_is_cancelled_with_a_parent_that_wasnt_running() {
     futures::join!(kit.restart(), cancel);
     kit.skip(MINUTE).await;
     assert_eq!((status(&kit, "p").await, status(&kit, "child:c").await), (Status::Cancelled, Status::Cancelled));
+}
+
+/// Deploys a parent whose child has no `Name`, and succeeds at once.
+async fn kit_with_unnamed_child() -> TestKit {
+    let kit = TestKit::start(Registry::new()).await;
+    kit.workflows().deploy("child", "{StartAt: Done, States: {Done: {Type: Succeed}}}").await.unwrap();
+    kit.workflows().deploy("parent", &PARENT.replace(", Name: c", "")).await.unwrap();
+    kit
+}
+
+/// The second cluster has the child of an earlier `p`, as after the retention of that parent.
+#[tokio::test(start_paused = true)]
+async fn parent_does_not_take_the_result_of_a_child_that_is_older_than_itself() {
+    let first = kit_with_unnamed_child().await;
+    first.workflows().start_deployed("p", "parent", None, "{}").await.unwrap();
+    first.skip(MINUTE).await;
+    let children = InstanceFilter { definition: Some("child".to_owned()), ..InstanceFilter::default() };
+    let child_id = first.workflows().list(&children, 1).await.unwrap().remove(0).view.id;
+
+    let second = kit_with_unnamed_child().await;
+    second.workflows().start_deployed(&child_id, "child", None, "{}").await.unwrap();
+    second.skip(MINUTE).await;
+    second.workflows().start_deployed("p", "parent", None, "{}").await.unwrap();
+    second.skip(MINUTE).await;
+
+    let parent = second.workflows().status("p").await.unwrap().unwrap();
+    assert!(parent.error.contains(&format!("execution {child_id} has ended already")), "{parent:?}");
 }

@@ -155,7 +155,10 @@ impl Runner {
             Ok((mut child, workflows)) => {
                 child.is_handler = self.is_handler;
                 let published = self.registry.published_versions();
-                child.run(workflows, published, self.id.clone(), attempts).map_ok(Dispatched::Done).boxed()
+                child
+                    .run(workflows, published, self.id.clone(), self.started_ms, attempts)
+                    .map_ok(Dispatched::Done)
+                    .boxed()
             }
             Err(error) => ready(Err(error)).boxed(),
         }

@@ -113,12 +113,30 @@ impl Child {
         published.select(machine, qualifier, tiebeam_world::random()).await
     }
 
+    /// Refuses an instance that has the child's id, but does other work.
+    ///
+    /// A child that an earlier attempt has started, perhaps on another node, is never older than `own_since_ms`. As in
+    /// AWS, any other child is accepted only while it runs.
+    fn check_existing(&self, existing: &InstanceDetails, status: Status, own_since_ms: i64) -> Result<(), TaskError> {
+        let exists = |why: &str| aws_error("ExecutionAlreadyExists", format!("execution {} {why}", self.id));
+        let is_older = existing.started_ms < own_since_ms;
+
+        if (self.is_named || is_older) && existing.has_history && existing.input != *self.workflow.input() {
+            return Err(exists("has another input"));
+        }
+        if status.is_finished() && is_older {
+            return Err(exists("has ended already; each run needs a Name of its own"));
+        }
+        Ok(())
+    }
+
     /// Starts the child and, if the task requires it, waits for its end.
     pub(super) async fn run(
         self,
         workflows: Workflows,
         published: Option<Arc<dyn PublishedVersions>>,
         parent_id: String,
+        parent_started_ms: i64,
         attempts: Attempts,
     ) -> Result<Value, TaskError> {
         let mut selection = match self.select(published).await {
@@ -146,20 +164,13 @@ impl Child {
         })?;
 
         let forgotten = || TaskError::new(names::TASK_FAILED, format!("execution {id} was forgotten"));
-        if self.is_named
-            && id == self.id
+        if id == self.id
             && let Started::Before(status) = started
         {
             let existing = child::details(&workflows, &self.id).await.ok_or_else(forgotten)?;
-            let exists = |why: &str| aws_error("ExecutionAlreadyExists", format!("execution {} {why}", self.id));
-            if existing.has_history && existing.input != *self.workflow.input() {
-                return Err(exists("has another input"));
-            }
-            // A child that an earlier attempt of this task started, perhaps on another node, is never older than the
-            // task. As in AWS, any other child is accepted only while it runs.
-            if status.is_finished() && existing.started_ms < attempts.first_ms {
-                return Err(exists("has ended already; each run needs a Name of its own"));
-            }
+            // A generated name is taken only by the child of a removed instance that had the parent's id.
+            let own_since_ms = if self.is_named { attempts.first_ms } else { parent_started_ms };
+            self.check_existing(&existing, status, own_since_ms)?;
         }
 
         if !self.is_awaited() {

@@ -1,0 +1,93 @@
+//! Numbers the entries into states for their idempotency keys, from [`Revision::Fourth`] on.
+//!
+//! After a restore or a recovery, an execution runs again, and its parallel branches may advance in another order. The
+//! same work must then get the same key, and other work must not. So each branch counts its own states. The execution's
+//! own branch counts from 1, and any other from a hash of its place.
+
+use std::sync::Arc;
+
+use super::branch::{Branch, BranchId};
+use super::{Execution, Revision};
+use crate::definition::Resource;
+use crate::random::Random;
+
+impl Execution {
+    /// Returns the number in the idempotency key of a task with this [`entry`](super::TaskRequest::entry).
+    #[must_use]
+    pub fn key_number(&self, entry: u64) -> u64 {
+        self.key_numbers.get(&entry).copied().unwrap_or(entry)
+    }
+
+    /// Numbers `entry`, with which a branch is about to enter its next state.
+    pub(super) fn number_entry(&mut self, id: BranchId, entry: u64) {
+        let Some(branch) = self.branches.get(&id).filter(|_| self.revision >= Revision::Fourth) else { return };
+        let previous = branch.entry;
+        let last_number = if previous == 0 { self.origin(branch) } else { self.key_number(previous) };
+
+        if !self.compensable_tasks.contains_key(&previous) {
+            self.key_numbers.remove(&previous);
+        }
+        self.key_numbers.insert(entry, last_number + 1);
+    }
+
+    /// Returns the number from which a new branch counts. It has 63 bits, so that counting never overflows.
+    fn origin(&self, branch: &Branch) -> u64 {
+        let Some((parent, index)) = branch.parent else { return 0 };
+        let (entry, attempt) = self.entry_and_attempt(parent);
+
+        // A redrive resets the count of attempts, and each retry of a `Parallel` or `Map` state is new work.
+        let redrives = if attempt > 1 { self.redrives() } else { 0 };
+        hash(&[self.key_number(entry), attempt, redrives, index as u64]) >> 1
+    }
+
+    /// Drops the numbers of the branches that have ended.
+    pub(super) fn forget_key_numbers(&mut self) {
+        let open = self.open_entries();
+        self.key_numbers.retain(|entry, _| open.contains(entry) || self.compensable_tasks.contains_key(entry));
+    }
+
+    /// Returns the token of an attempt that shares its token with no other.
+    ///
+    /// A child without a `Name` is named after the token, and its keys contain that name. So that token depends neither
+    /// on the time nor on the seed, unless it is the secret of a callback.
+    pub(super) fn token_of_attempt(
+        &mut self,
+        resource: &Resource,
+        entry: u64,
+        attempt: u64,
+        work: Purpose,
+    ) -> Arc<str> {
+        if self.revision < Revision::Fourth || !starts_workflow(resource) || resource.waits_for_token() {
+            return self.next_token();
+        }
+
+        let id = &self.identity.id;
+        let place = hash(&[self.key_number(entry), attempt, self.redrives(), work as u64]);
+        let uuid = Random::new([fnv1a(id), place]).uuid();
+        format!("{id}/{uuid}").into()
+    }
+
+    fn redrives(&self) -> u64 {
+        self.identity.redrive_count.unwrap_or(0)
+    }
+}
+
+/// Tells the child of a task from that of its compensation.
+#[derive(Clone, Copy)]
+pub(super) enum Purpose {
+    Task = 1,
+    Compensation = 2,
+}
+
+pub(super) fn starts_workflow(resource: &Resource) -> bool {
+    matches!(resource, Resource::Service { service, action, .. } if &**service == "states" && action.starts_with("startExecution"))
+}
+
+fn hash(words: &[u64]) -> u64 {
+    words.iter().fold(0, |hash, word| Random::new([hash, *word]).next())
+}
+
+/// Returns the 64-bit hash FNV-1a, which is the same in every release and on every machine.
+pub(super) fn fnv1a(text: &str) -> u64 {
+    text.bytes().fold(0xcbf2_9ce4_8422_2325, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3))
+}
