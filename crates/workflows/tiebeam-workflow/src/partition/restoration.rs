@@ -34,6 +34,8 @@ pub(crate) enum RestoreStep {
     Start,
     /// As `Start`, and offers the tasks again that workers and services held. Needs cluster version 5.
     ReleaseAndStart,
+    /// Only offers those tasks again. A recovery writes it, with any id. Needs cluster version 5.
+    Release,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -91,12 +93,28 @@ impl RestoreReply {
 }
 
 impl Partition {
+    /// Returns the first command after a recovery, which may have lost the reports of workers and services. It offers
+    /// their tasks again. Needs cluster version 5.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn recovery_command() -> Bytes {
+        RestoreCommand { id: 0, step: RestoreStep::Release }.encode()
+    }
+
     /// Returns whether the instances wait for the end of their restore.
     pub(super) const fn is_paused(&self) -> bool {
         matches!(self.restoration, Restoration::Paused { .. })
     }
 
     pub(super) fn apply_restore(&mut self, RestoreCommand { id, step }: RestoreCommand) -> RestoreReply {
+        if step == RestoreStep::Release {
+            // A restore that is under way releases the tasks at its end.
+            if !self.is_loading() && !self.is_paused() {
+                self.release_held_tasks();
+            }
+            return RestoreReply::Received;
+        }
+
         if let Restoration::Paused { id: known } | Restoration::Started { id: known } = self.restoration
             && known == id
         {
@@ -138,7 +156,7 @@ impl Partition {
         }
     }
 
-    /// Makes the instances offer or send the tasks again whose reports may have gone to the cluster of the backup.
+    /// Makes the instances offer or send the tasks again whose reports a restore or a recovery may have lost.
     fn release_held_tasks(&mut self) {
         if tiebeam_world::mutation("keep-tasks-taken") {
             return;
@@ -149,7 +167,7 @@ impl Partition {
         for id in ids {
             let Some(instance) = self.instances.get_mut(&id) else { continue };
             let tokens = instance.held_tokens();
-            tracing::debug!(instance = id, tasks = tokens.len(), "restored tasks are released");
+            tracing::debug!(instance = id, tasks = tokens.len(), "held tasks are released");
             for token in tokens {
                 instance.inbox.add_release(token);
                 self.messages += 1;
@@ -352,6 +370,8 @@ mod tests {
         assert_eq!(release[..], [3, 7, 3]);
         assert!(partition.admit(&release, ClusterVersion::V4).is_err());
         assert_eq!(partition.admit(&release, ClusterVersion::V5), Ok(()));
+        assert_eq!(Partition::recovery_command()[..], [3, 0, 4]);
+        assert!(partition.admit(&Partition::recovery_command(), ClusterVersion::V4).is_err());
         assert_eq!(ExportQuery::Read { token: 5, at: 6 }.encode(), [3, 3, 5, 6]);
     }
 }

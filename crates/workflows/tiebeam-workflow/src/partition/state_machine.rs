@@ -67,7 +67,9 @@ impl StateMachine for Partition {
 
         let refuse = |started: Vec<Option<&str>>| self.overload.refuse(&started, |id| self.status(id));
         let refused = if let Some(restore) = RestoreCommand::decode(command) {
-            if restore.step == RestoreStep::ReleaseAndStart && version < ClusterVersion::V5 {
+            if matches!(restore.step, RestoreStep::ReleaseAndStart | RestoreStep::Release)
+                && version < ClusterVersion::V5
+            {
                 return Err(RestoreReply::Invalid("this step needs cluster version 5".to_owned()).encode());
             }
             None

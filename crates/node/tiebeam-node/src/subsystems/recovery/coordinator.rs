@@ -4,7 +4,8 @@
 //! 2. `meta` continues from its most advanced replica.
 //! 3. A new epoch begins, and transactional producers are fenced.
 //! 4. The layout removes the lost cores.
-//! 5. The other groups continue from their most advanced replicas, and partitions give their producers new ids.
+//! 5. The other groups continue from their most advanced replicas. Partitions of topics give their producers new ids,
+//!    and those of workflows offer the tasks again that workers held.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -238,7 +239,7 @@ impl Coordinator<'_> {
         self.send(core, &Request::Force(order)).await
     }
 
-    /// Returns the command by which `group` skips the ids that its lost entries may have given out.
+    /// Returns the command by which `group` makes up for its lost entries, such as for the ids that they gave out.
     fn first_command(&self, group: GroupId) -> Option<Bytes> {
         let version = self.context.cluster.version();
         if version < ClusterVersion::V4 {
@@ -249,6 +250,10 @@ impl Coordinator<'_> {
         if group >= tiebeam_layout::FIRST_TOPIC_GROUP {
             let id_min = begin.number_min.cast_signed();
             return Some(tiebeam_topics::partition::RenumberProducers { id_min }.encode());
+        }
+        #[cfg(feature = "durable")]
+        if version >= ClusterVersion::V5 && has_workflows(group) {
+            return Some(tiebeam_workflow::Partition::recovery_command());
         }
         (group == GroupId::META).then(|| begin.encode())
     }
@@ -263,6 +268,11 @@ impl Coordinator<'_> {
     async fn send<T: DeserializeOwned>(&self, core: NodeId, request: &Request) -> Result<T, StepError> {
         message::send(&self.context.cluster, core, request).await.map_err(|error| failed(core, &error))
     }
+}
+
+#[cfg(feature = "durable")]
+fn has_workflows(group: GroupId) -> bool {
+    (0..tiebeam_layout::WORKFLOW_PARTITIONS).any(|partition| tiebeam_layout::workflow_group(partition) == group)
 }
 
 fn failed(core: NodeId, error: &RequestError) -> StepError {
