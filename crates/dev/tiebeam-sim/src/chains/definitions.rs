@@ -1,4 +1,4 @@
-//! The definitions of links. The states `Approve` and `Deliver` are HTTP tasks, which [`super::tasks`] answers.
+//! The definitions of links. [`super::tasks`] answers their HTTP tasks.
 
 use serde_json::{Value, json};
 use tiebeam_workflow::{AWS_ARN_PREFIX, HTTP_INVOKE};
@@ -42,16 +42,25 @@ fn parent() -> Value {
     let mut deliver = child(DELIVERY);
     deliver["Parameters"]["Name.$"] = json!("$.child_name");
 
-    let branches = [single("StartApproval", child(APPROVAL)), single("StartDelivery", deliver)];
-    single("Children", json!({"Type": "Parallel", "Branches": branches}))
+    parallel([after_pause("StartApproval", child(APPROVAL)), after_pause("StartDelivery", deliver)])
 }
 
 /// It outlasts the approval, so the parent cancels it whenever the approval fails.
 fn delivery() -> Value {
-    json!({"StartAt": "Deliver", "States": {
-        "Deliver": {"Type": "Task", "Resource": HTTP_INVOKE, "Next": "Rest"},
-        "Rest": {"Type": "Wait", "Seconds": 1, "End": true},
-    }})
+    parallel([after_pause("Deliver", http_task()), after_pause("Rest", json!({"Type": "Wait", "Seconds": 1}))])
+}
+
+fn parallel(branches: [Value; 2]) -> Value {
+    single("Both", json!({"Type": "Parallel", "Branches": branches}))
+}
+
+/// Returns a branch that reaches `state` after a random time. So branches advance in another order after a restore.
+fn after_pause(name: &str, state: Value) -> Value {
+    let pause = format!("PauseBefore{name}");
+    let mut branch = single(name, state);
+    branch["States"][&pause] = json!({"Type": "Task", "Resource": HTTP_INVOKE, "Next": name});
+    branch["StartAt"] = json!(pause);
+    branch
 }
 
 fn child(name: &str) -> Value {
@@ -63,11 +72,7 @@ fn child(name: &str) -> Value {
 }
 
 fn activity(link: Link) -> Value {
-    let mut task = json!({
-        "Type": "Task",
-        "Resource": format!("{AWS_ARN_PREFIX}activity:{ACTIVITY}"),
-        "Parameters": {"input.$": "$", "key.$": "$$.Execution.Id"},
-    });
+    let mut task = json!({"Type": "Task", "Resource": format!("{AWS_ARN_PREFIX}activity:{ACTIVITY}")});
     // Only a timeout ends the task of a dead worker. But it would also cover up a task that the cluster has stranded.
     if link.may_lose_worker {
         task["TimeoutSeconds"] = json!(15);

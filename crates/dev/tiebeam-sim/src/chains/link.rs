@@ -16,7 +16,7 @@ pub enum LinkKind {
     Transaction,
     /// A route publishes them.
     Route,
-    /// A route calls a durable actor, whose message or timer publishes them.
+    /// A route calls a durable actor, whose call, message or timer publishes them.
     Actor,
     /// A consumer group starts a workflow in Rust for each, and sends it the item as a signal.
     Workflow,

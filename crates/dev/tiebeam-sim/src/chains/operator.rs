@@ -172,6 +172,7 @@ fn transform(link: Link) -> String {
                 "link": {link},
                 "item": {{"number": number}},
                 "is_malformed": number % {MALFORMED_ONE_IN} = {index},
+                "key": $record.idempotency_key,
                 "child_name": number % 2 = 0 ? $record.idempotency_key : null
             }}"#,
             index = link.index,

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use anyhow::Context as _;
 use tiebeam_admin_client::operations::{GetRoute, RedriveRoute};
-use tiebeam_workflow::{InstanceFilter, Status, Workflows};
+use tiebeam_workflow::{InstanceFilter, Replacement, Status, Workflows};
 
 use super::link::{Link, Reader};
 use super::operator::Operator;
@@ -52,9 +52,11 @@ impl Operator {
             let details = workflows.details(id).await?.with_context(|| format!("{id} has vanished"))?;
             let input: Input = serde_json::from_slice(&details.input)?;
 
-            if input.is_malformed {
+            // A replacement wouldn't get the signal that a consumer has sent.
+            let is_replaced = input.is_malformed || (link.reader() == Reader::Route && random_in(0..3) == 0);
+            if is_replaced {
                 self.client.note(input.item, &format!("replaces {id}"));
-                self.replace(id, &Input::new(link, input.item)).await?;
+                workflows.replace(id, &replacement(input)?).await?;
             } else if random_in(0..2) == 0 {
                 self.client.note(input.item, &format!("retries {id}"));
                 workflows.retry(id).await?;
@@ -63,14 +65,6 @@ impl Operator {
                 workflows.redrive(id, &tiebeam_world::random().to_string()).await?;
             }
         }
-        Ok(())
-    }
-
-    /// The new id follows from the old one, so that a second replacement after a restore has the same keys.
-    async fn replace(&self, id: &str, input: &Input) -> anyhow::Result<()> {
-        let input = serde_json::to_vec(input)?;
-        self.workflows().fork(id, 1, &format!("{id}.corrected"), Some(input.into())).await?;
-        self.workflows().resolve(id, "replaced").await?;
         Ok(())
     }
 
@@ -106,4 +100,13 @@ impl Operator {
     fn workflows(&self) -> &Workflows {
         self.client.handle.workflows()
     }
+}
+
+/// Corrects a malformed input, and keeps any other.
+fn replacement(input: Input) -> serde_json::Result<Replacement> {
+    let mut replacement = Replacement::default();
+    if input.is_malformed {
+        replacement.input = Some(serde_json::to_vec(&Input { is_malformed: false, ..input })?.into());
+    }
+    Ok(replacement)
 }

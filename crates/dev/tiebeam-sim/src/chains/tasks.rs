@@ -22,13 +22,15 @@ pub(super) struct Input {
     pub(super) item: Item,
     /// Whether all tasks fail without an effect, so that the operator must replace the instance.
     pub(super) is_malformed: bool,
+    /// The idempotency key of the record, if a route has started the instance. A worker gets no other.
+    pub(super) key: String,
     /// The `Name` of a family's delivering child. Without one, the cluster chooses it.
     pub(super) child_name: Option<String>,
 }
 
 impl Input {
     pub(super) const fn new(link: Link, item: Item) -> Self {
-        Self { link, item, is_malformed: false, child_name: None }
+        Self { link, item, is_malformed: false, key: String::new(), child_name: None }
     }
 
     /// Takes a while, and fails for some items at first.
@@ -68,6 +70,10 @@ async fn run(client: &Client, task: &TaskCall) -> anyhow::Result<()> {
     let input: Input = serde_json::from_str(&task.input.to_string())?;
     match &*task.state {
         "Approve" => input.approve(client).await,
-        _ => input.deliver(client, &task.key).await,
+        "Deliver" => input.deliver(client, &task.key).await,
+        _ => {
+            sleep_ms_in(0..100).await;
+            Ok(())
+        }
     }
 }

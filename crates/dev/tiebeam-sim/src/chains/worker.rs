@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use serde::Deserialize;
 use tiebeam_workflow::{TakenTask, TaskReport};
 
 use super::client::Client;
@@ -12,14 +11,6 @@ use crate::node_context::sleep_ms_in;
 
 const POLL_TIMEOUT: Duration = Duration::from_secs(2);
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
-
-/// The input of a task.
-#[derive(Deserialize)]
-struct Order {
-    input: Input,
-    /// The id of the instance, which is the same in each attempt.
-    key: String,
-}
 
 /// Takes tasks, and works on several at a time.
 pub(super) async fn run(client: Client) {
@@ -51,10 +42,10 @@ async fn work_and_report(client: Client, task: TakenTask) {
 }
 
 async fn work(client: &Client, task: &TakenTask) -> anyhow::Result<()> {
-    let Order { input, key } = serde_json::from_slice(&task.input)?;
+    let input: Input = serde_json::from_slice(&task.input)?;
     client.note(input.item, &format!("has taken its task {}", task.token));
 
     sleep_ms_in(0..1_000).await;
     input.approve(client).await?;
-    input.deliver(client, &key).await
+    input.deliver(client, &input.key).await
 }

@@ -126,6 +126,36 @@ fn chain_keeps_the_signals_of_workflows_that_are_retried() {
 }
 
 #[test]
+fn chain_keeps_the_keys_of_items_that_a_restore_repeats() {
+    chain("--seed 1 --cores 1 --links route,delay,task --steps restore");
+}
+
+#[test]
+fn chain_repeats_nothing_that_was_confirmed_behind_a_waiting_record() {
+    chain("--seed 1 --cores 1 --links group --steps pause:0,pause:0,restart:1");
+}
+
+#[test]
+fn chain_ends_the_families_whose_children_have_failed() {
+    chain("--seed 1 --cores 1 --links family,rust-family --steps alter:0,redrive:0,redrive:1");
+}
+
+#[test]
+fn chain_keeps_the_keys_of_children_that_a_restore_repeats() {
+    chain("--seed 1 --cores 1 --links delay,family --steps restore");
+}
+
+#[test]
+fn chain_ends_the_tasks_that_workers_held_during_a_backup() {
+    chain("--seed 1 --cores 1 --links activity --steps restore");
+}
+
+#[test]
+fn chain_ends_the_tasks_that_workers_have_reported_to_lost_cores() {
+    chain("--seed 2 --cores 3 --links activity --steps recover");
+}
+
+#[test]
 fn many_nodes_are_measured() {
     let output = output_text(&sim(&["members", "--nodes", "3", "--rounds", "1", "--bad", "10"]));
     let row = output.lines().nth(1).unwrap_or_default();
