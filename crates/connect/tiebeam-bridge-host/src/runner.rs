@@ -137,22 +137,35 @@ impl Runner {
 
         // In a task of its own, a bridge that is busy or panics affects no other.
         let run = Arc::clone(&bridge).run(context.clone()).in_current_span();
-        let (sender, result) = tokio::sync::oneshot::channel();
+        let (sender, mut result) = tokio::sync::oneshot::channel();
         let _task = tiebeam_world::spawn("bridge.run", async move { drop(sender.send(run.await)) }).into_guard();
 
         let direction = if stored.spec.from.is_local() { Direction::Outbound } else { Direction::Inbound };
         let topic = stored::topic(stored::local_end(&stored.spec));
-        // Until the stop, this measures the lag and redrives dead letters. Then it waits for the time to drain.
+        let ended = async {
+            let mut redriven = Box::pin(redrive(&context, &*bridge, direction, topic));
+            tokio::select! {
+                result = &mut result => {
+                    // Letters that are sent, but not marked as done, would come again.
+                    if *context.stop.borrow() {
+                        redriven.await;
+                    }
+                    result
+                }
+                () = &mut redriven => result.await,
+            }
+        };
+
+        // Until the stop, this measures the lag. Then it waits for the time to drain.
         let drain_timed_out = async {
             tokio::select! {
                 () = context.stopped() => sleep(DRAIN_TIMEOUT).await,
                 () = self.measure_lag(stored, activity) => {}
-                () = Box::pin(redrive(&context, &*bridge, direction, topic)) => {}
             }
         };
 
         let error = tokio::select! {
-            result = result => match result {
+            result = ended => match result {
                 Ok(Ok(())) if *context.stop.borrow() => return Ok(()),
                 Ok(Ok(())) => "the connector has ended without an error".to_owned(),
                 Ok(Err(error)) => error.0,

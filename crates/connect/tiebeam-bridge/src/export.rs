@@ -92,7 +92,22 @@ struct Span {
     records: usize,
 }
 
+/// A write that has failed after its first `done` records.
+struct WriteFailure {
+    done: usize,
+    error: BridgeError,
+}
+
 impl Span {
+    /// Returns the span of the first `records` of a page that begins at `from`.
+    fn of(from: Cursor, records: &[Outbound]) -> Self {
+        let mut to = from.clone();
+        for Outbound { origin, record } in records {
+            to.0.extend(origin.as_ref().map(|origin| (origin.partition, record.offset.advance(1))));
+        }
+        Self { from, to, records: records.len() }
+    }
+
     fn extend(&mut self, later: Self) {
         for (partition, offset) in later.from.0 {
             self.from.0.entry(partition).or_insert(offset);
@@ -249,7 +264,7 @@ impl Export<'_> {
                 () = self.context.stopped() => None,
                 error = &mut broken => return Err(error),
                 Some(Resend { records, done }) = resends.recv() => {
-                    self.write(sink, &records).await?;
+                    self.write(sink, &records).await.map_err(|failure| failure.error)?;
                     // An error means that the run is ending.
                     let _ = done.send(());
                     continue;
@@ -265,14 +280,19 @@ impl Export<'_> {
                 Outbound { origin: Some(origin), record }
             });
 
-            self.write(sink, &outbound.collect::<Vec<_>>()).await?;
+            let outbound: Vec<_> = outbound.collect();
+            if let Err(WriteFailure { done, error }) = self.write(sink, &outbound).await {
+                // An error means that no commit succeeds. The next run on this node skips these records all the same.
+                let _ = written.send(Span::of(span.from, &outbound[..done])).await;
+                return Err(error);
+            }
             if written.send(span).await.is_err() {
                 return Ok(());
             }
         }
     }
 
-    async fn write(&self, sink: &dyn Sink, records: &[Outbound]) -> Result<(), BridgeError> {
+    async fn write(&self, sink: &dyn Sink, records: &[Outbound]) -> Result<(), WriteFailure> {
         let retries = &self.context.progress.retries;
         let mut done = 0;
         let mut last = &records[..0];
@@ -302,7 +322,7 @@ impl Export<'_> {
                         );
                         lock(retries).note_failure(&records[..done], last);
                     }
-                    done += written?;
+                    done += written.map_err(|error| WriteFailure { done, error })?;
                 }
             }
         }
@@ -420,6 +440,16 @@ mod tests {
         assert!(!is_small(&page(3, 1, 1_000_000)));
         assert!(!is_small(&page(3, WRITE_RECORDS_MAX, 1)));
         assert!(!is_small(&page(3, 0, 0)), "that read has waited already");
+    }
+
+    #[test]
+    fn span_of_a_failed_write_ends_behind_the_records_that_were_written() {
+        let outbound = |(partition, offset)| Outbound {
+            origin: Some(Origin { topic: "orders".into(), incarnation: 1, partition }),
+            record: Record { offset: Offset::ZERO.advance(offset), ..Record::default() },
+        };
+        let span = Span::of(cursor(&[1, 5, 9]), &[(0, 1), (0, 3), (2, 9)].map(outbound));
+        assert_eq!((span.to, span.records), (cursor(&[4, 5, 10]), 3));
     }
 
     #[test]

@@ -15,11 +15,11 @@ use crate::exports::Resend;
 use crate::sink::{Origin, Outbound};
 
 /// Serves the requests for a redrive, beside one run of a bridge. `topic` is the bridge's topic if it has only one; it
-/// replaces that of a letter from an earlier bridge with the same name. Never returns.
+/// replaces that of a letter from an earlier bridge with the same name. Returns after the bridge was
+/// stopped, when the letters in progress are marked as done.
 pub async fn redrive(context: &BridgeContext, bridge: &dyn Bridge, direction: Direction, topic: Option<&str>) {
     let redrive = Redrive { context, bridge, direction, topic };
-    loop {
-        tiebeam_world::sleep(REDRIVE_POLL_INTERVAL).await;
+    while tiebeam_world::timeout(REDRIVE_POLL_INTERVAL, context.stopped()).await.is_err() {
         if let Err(error) = redrive.send_requested().await {
             tracing::warn!(bridge = context.name, %error, "dead letters can't be sent, trying again");
         }
@@ -36,7 +36,9 @@ struct Redrive<'a> {
 impl Redrive<'_> {
     async fn send_requested(&self) -> Result<(), BridgeError> {
         let letters = dead_letters(&self.context.topics, &self.context.name);
-        while let Some(page) = self.next_page(&letters).await {
+        while !*self.context.stop.borrow()
+            && let Some(page) = self.next_page(&letters).await
+        {
             let mut left: Vec<&Letter> = page.letters.iter().filter(|letter| !is_notice(letter)).collect();
             while let Some(&first) = left.first() {
                 let same_topic: Vec<_> = left.extract_if(.., |letter| letter.topic == first.topic).collect();

@@ -60,13 +60,14 @@ impl Retries {
         self.0.extend(failed.iter().filter_map(id).map(|id| (id, State::Failed)));
     }
 
-    /// Forgets records whose position is about to be stored.
+    /// Forgets records whose position is about to be stored, and those before them in their partitions.
     pub(crate) fn forget(&mut self, records: &[Outbound]) {
         if self.0.is_empty() {
             return;
         }
-        for id in records.iter().filter_map(id) {
-            self.0.remove(&id);
+        for (topic, incarnation, partition, offset) in records.iter().filter_map(id) {
+            let first = (Arc::clone(&topic), incarnation, partition, Offset::ZERO);
+            self.0.extract_if(first..=(topic, incarnation, partition, offset), |_, _| true).for_each(drop);
         }
     }
 
