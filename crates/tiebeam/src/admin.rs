@@ -80,6 +80,11 @@ pub mod operations {
     #[doc(inline)]
     pub use tiebeam_admin_client::api::operations::{CreateJoinToken, ListJoinTokens, RevokeJoinToken};
     #[doc(inline)]
+    pub use tiebeam_admin_client::api::operations::{
+        DiscardBridgeDeadLetters, DiscardGroupDeadLetters, DiscardQueueDeadLetters, DiscardRouteDeadLetters,
+        SkipGroupRecord, SkipRouteRecord,
+    };
+    #[doc(inline)]
     pub use tiebeam_admin_client::api::operations::{FollowEvents, ListEvents, RecordEvent};
     #[doc(inline)]
     pub use tiebeam_admin_client::api::operations::{ForbidFounding, FoundCluster};

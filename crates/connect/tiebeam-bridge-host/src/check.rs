@@ -89,7 +89,10 @@ fn state_problem(bridge: &BridgeView) -> Option<ClusterProblem> {
 fn dead_letter_problem(bridge: &BridgeView) -> Option<ClusterProblem> {
     let BridgeView { name, dead_letter_topic, .. } = bridge;
     let letters = bridge.dead_letters.filter(|letters| *letters > 0)?;
-    let remedy = format!("tiebeam topic consume {dead_letter_topic} shows why; then tiebeam bridge redrive {name}");
+    let remedy = format!(
+        "tiebeam topic consume {dead_letter_topic} shows why; then tiebeam bridge redrive {name}; \
+         or give them up with tiebeam bridge discard {name}"
+    );
     Some(DEAD_LETTERS.of(name, format!("bridge {name} has dead letters: {letters}"), remedy))
 }
 

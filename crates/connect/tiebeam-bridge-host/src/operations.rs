@@ -4,7 +4,8 @@ use tiebeam_admin::{Call, Operations, Problem};
 use tiebeam_api::RecordCount;
 use tiebeam_api::bridge::{AppliedBridge, BridgeSpec, BridgeView};
 use tiebeam_api::operations::{
-    ApplyBridge, DeleteBridge, GetBridge, GetBridgeSpec, ListBridges, PauseBridge, RedriveBridge, ResumeBridge,
+    ApplyBridge, DeleteBridge, DiscardBridgeDeadLetters, GetBridge, GetBridgeSpec, ListBridges, PauseBridge,
+    RedriveBridge, ResumeBridge,
 };
 use tiebeam_bridge::dead_letters;
 use tiebeam_topic_host::group_problem;
@@ -21,6 +22,7 @@ pub(crate) fn operations(bridges: &Bridges) -> Operations {
         .with_state(bridges, pause)
         .with_state(bridges, resume)
         .with_state(bridges, redrive)
+        .with_state(bridges, discard)
         .with_state(bridges, delete)
 }
 
@@ -52,6 +54,12 @@ async fn resume(bridges: Bridges, call: Call, request: ResumeBridge) -> Result<(
 async fn redrive(Bridges(runner): Bridges, _: Call, request: RedriveBridge) -> Result<RecordCount, Problem> {
     stored::get(&runner.context, &request.name).await?;
     let records = dead_letters(&runner.topics, &request.name).redrive().await.map_err(group_problem)?;
+    Ok(RecordCount { records })
+}
+
+async fn discard(Bridges(runner): Bridges, _: Call, request: DiscardBridgeDeadLetters) -> Result<RecordCount, Problem> {
+    stored::get(&runner.context, &request.name).await?;
+    let records = dead_letters(&runner.topics, &request.name).discard().await.map_err(group_problem)?;
     Ok(RecordCount { records })
 }
 

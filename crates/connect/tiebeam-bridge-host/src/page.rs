@@ -5,7 +5,8 @@ use maud::{Markup, html};
 use tiebeam_admin::Access;
 use tiebeam_api::bridge::{BridgeState, BridgeView};
 use tiebeam_api::operations::{
-    DeleteBridge, GetBridge, GetBridgeSpec, ListBridges, PauseBridge, RedriveBridge, ResumeBridge,
+    DeleteBridge, DiscardBridgeDeadLetters, GetBridge, GetBridgeSpec, ListBridges, PauseBridge, RedriveBridge,
+    ResumeBridge,
 };
 use tiebeam_dashboard::elements::{Tone, count, empty, lost, state, time, unknown};
 use tiebeam_dashboard::{
@@ -68,6 +69,7 @@ async fn change(context: &Context, address: &Address) -> Result<Done, PageError>
         "pause" => (context.run(PauseBridge::new(name)), Done::new(own_page, "bridge-paused")),
         "resume" => (context.run(ResumeBridge::new(name)), Done::new(own_page, "bridge-resumed")),
         "redrive" => (context.run(RedriveBridge::new(name)), Done::new(own_page, resource::REDRIVEN)),
+        "discard" => (context.run(DiscardBridgeDeadLetters::new(name)), Done::new(own_page, resource::DISCARDED)),
         "delete" => (context.run(DeleteBridge::new(name)), Done::new(link("bridges", &[]), resource::DELETED)),
         other => return Err(PageError::unknown_action(other)),
     };
@@ -146,6 +148,8 @@ fn actions(context: &Context, bridge: &BridgeView) -> Markup {
     if bridge.dead_letters != Some(0) {
         let redrive = html! { p { "Sends them to the target again." } button.main { "Redrive the dead letters" } };
         actions.offer::<RedriveBridge>("redrive", "Redrive", redrive);
+        let discard = html! { p { "No redrive sends them afterwards." } button.danger { "Discard the dead letters" } };
+        actions.offer::<DiscardBridgeDeadLetters>("discard", "Discard", discard);
     }
     let delete =
         html! { p { "Also deletes its position. Its dead letters stay." } button.danger { "Delete this bridge" } };

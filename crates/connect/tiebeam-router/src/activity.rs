@@ -1,13 +1,14 @@
 //! The counts and the last error of each route on this core, which other nodes ask for.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Display;
 use std::sync::{Arc, Mutex};
 
 use futures::StreamExt as _;
 use futures::future::ready;
 use serde::{Deserialize, Serialize};
-use tiebeam_api::UnansweredNode;
 use tiebeam_api::route::RouteFailure;
+use tiebeam_api::{RecordPosition, UnansweredNode};
 use tiebeam_cluster::{Cluster, Member, Service};
 use tiebeam_metrics::Scrape;
 use tiebeam_subsystem::gather::{ask_each, serve};
@@ -55,6 +56,13 @@ impl Activity {
         failure.at_ms = at_ms;
         failure.node = node.to_owned();
         error[..error.floor_char_boundary(ERROR_BYTES_MAX)].clone_into(&mut failure.error);
+    }
+
+    pub(crate) fn set_record_error(&mut self, node: &str, at_ms: i64, record: RecordPosition, error: &dyn Display) {
+        self.set_error(node, at_ms, &format!("partition {}, offset {}: {error}", record.partition, record.offset));
+        if let Some(failure) = &mut self.last_error {
+            failure.record = Some(record);
+        }
     }
 }
 

@@ -1,9 +1,10 @@
 //! Finds the routes that fail, fall behind or have dead letters.
 
+use tiebeam_api::RecordPosition;
 use tiebeam_api::problems::{Area, ClusterProblem, ProblemType};
 use tiebeam_api::route::{RouteSource, RouteSpec, RouteState, RouteView};
 use tiebeam_subsystem::{Check, Checked, ClusterState, Context};
-use tiebeam_topic_host::{LAG_MAX, ReportedOffsets};
+use tiebeam_topic_host::{LAG_MAX, ReportedOffsets, redrive_or_discard};
 use tiebeam_topics::Topics;
 use tiebeam_topics::catalog::TopicError;
 
@@ -55,7 +56,18 @@ async fn lag(topics: &Topics, reported: &ReportedOffsets<'_>, spec: &RouteSpec) 
         return Err(LagError::MissingSource(missing));
     }
     let group = group(&spec.name);
-    source_topics(spec).into_iter().map(|topic| reported.lag(topic, &group).map_err(LagError::Offline)).sum()
+    let mut lag = 0;
+    for topic in source_topics(spec) {
+        let mut records = reported.lag(topic, &group).map_err(LagError::Offline)?;
+        // The reports count the records that are done behind a waiting one. Only the partitions know better.
+        if records >= LAG_MAX
+            && let Ok(Some(open)) = topics.backlog(topic, &group).await
+        {
+            records = open;
+        }
+        lag += records;
+    }
+    Ok(lag)
 }
 
 /// Counts as [`offsets::count_dead_letters`] does.
@@ -73,7 +85,14 @@ fn problems(route: &RouteView) -> Vec<ClusterProblem> {
     match (route.state, route.lag) {
         (RouteState::Failing, _) => {
             let error = route.last_error.as_ref().map_or("", |failure| &failure.error);
-            problems.push(FAILING.of(name, format!("route {name} is failing"), show).because(error));
+            let remedy = match route.last_error.as_ref().and_then(|failure| failure.record.as_ref()) {
+                Some(RecordPosition { partition, offset }) => format!(
+                    "{show}; if only this record is bad, make it a dead letter with \
+                     tiebeam route skip {name} --partition {partition} --offset {offset}"
+                ),
+                None => show,
+            };
+            problems.push(FAILING.of(name, format!("route {name} is failing"), remedy).because(error));
         }
         (_, None) => {
             problems.push(LAG_UNKNOWN.of(name, format!("the lag or the losses of route {name} are unknown"), show));
@@ -89,7 +108,7 @@ fn problems(route: &RouteView) -> Vec<ClusterProblem> {
     }
 
     if let Some(letters @ 1..) = route.dead_letters {
-        let remedy = format!("fix the cause, then run tiebeam route redrive {name}");
+        let remedy = redrive_or_discard("route", name);
         problems.push(DEAD_LETTERS.of(name, format!("route {name} has dead letters: {letters}"), remedy));
     }
     problems

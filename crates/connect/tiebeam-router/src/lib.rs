@@ -20,6 +20,7 @@
 
 mod activity;
 mod check;
+mod dead_letters;
 mod decoding;
 mod dry_run;
 mod kinds;

@@ -3,12 +3,14 @@
 use tiebeam_admin::{Call, Operations, Problem};
 use tiebeam_api::RecordCount;
 use tiebeam_api::operations::{
-    ApplyRoute, DeleteRoute, GetRoute, GetRouteSpec, ListRoutes, PauseRoute, RedriveRoute, ResumeRoute, TestRoute,
+    ApplyRoute, DeleteRoute, DiscardRouteDeadLetters, GetRoute, GetRouteSpec, ListRoutes, PauseRoute, RedriveRoute,
+    ResumeRoute, SkipRouteRecord, TestRoute,
 };
 use tiebeam_api::route::{AppliedRoute, RouteSpec, RouteTestResult, RouteView};
+use tiebeam_topic_host::record_position;
 
 use crate::routes::Routes;
-use crate::{dry_run, status, stored};
+use crate::{dead_letters, dry_run, status, stored};
 
 pub(crate) fn operations(routes: &Routes) -> Operations {
     Operations::default()
@@ -17,6 +19,8 @@ pub(crate) fn operations(routes: &Routes) -> Operations {
         .with_state(routes, get)
         .with_state(routes, spec)
         .with_state(routes, redrive)
+        .with_state(routes, discard)
+        .with_state(routes, skip)
         .with_state(routes, pause)
         .with_state(routes, resume)
         .with_state(routes, delete)
@@ -43,6 +47,17 @@ async fn spec(routes: Routes, _: Call, request: GetRouteSpec) -> Result<RouteSpe
 
 async fn redrive(routes: Routes, _: Call, request: RedriveRoute) -> Result<RecordCount, Problem> {
     Ok(RecordCount { records: routes.redrive(&request.name).await? })
+}
+
+async fn discard(routes: Routes, _: Call, request: DiscardRouteDeadLetters) -> Result<RecordCount, Problem> {
+    let spec = stored::get(&routes.context, &request.name).await?.spec;
+    Ok(RecordCount { records: dead_letters::discard(&routes.targets.topics, &spec).await? })
+}
+
+async fn skip(routes: Routes, _: Call, request: SkipRouteRecord) -> Result<(), Problem> {
+    let spec = stored::get(&routes.context, &request.name).await?.spec;
+    let position = record_position(&request.record)?;
+    dead_letters::skip(&routes.targets.topics, &spec, request.topic.as_deref(), position).await
 }
 
 async fn pause(routes: Routes, call: Call, request: PauseRoute) -> Result<AppliedRoute, Problem> {

@@ -3,7 +3,9 @@
 use futures::FutureExt as _;
 use maud::{Markup, html};
 use tiebeam_admin::Access;
-use tiebeam_api::operations::{DeleteRoute, GetRoute, GetRouteSpec, ListRoutes, PauseRoute, RedriveRoute, ResumeRoute};
+use tiebeam_api::operations::{
+    DeleteRoute, DiscardRouteDeadLetters, GetRoute, GetRouteSpec, ListRoutes, PauseRoute, RedriveRoute, ResumeRoute,
+};
 use tiebeam_api::route::{RouteState, RouteView};
 use tiebeam_dashboard::elements::{Tone, count, empty, lost, state, time, unknown};
 use tiebeam_dashboard::{
@@ -66,6 +68,7 @@ async fn change(context: &Context, address: &Address) -> Result<Done, PageError>
         "pause" => (context.run(PauseRoute::new(name)), Done::new(own_page, "route-paused")),
         "resume" => (context.run(ResumeRoute::new(name)), Done::new(own_page, "route-resumed")),
         "redrive" => (context.run(RedriveRoute::new(name)), Done::new(own_page, resource::REDRIVEN)),
+        "discard" => (context.run(DiscardRouteDeadLetters::new(name)), Done::new(own_page, resource::DISCARDED)),
         "delete" => (context.run(DeleteRoute::new(name)), Done::new(link("routes", &[]), resource::DELETED)),
         other => return Err(PageError::unknown_action(other)),
     };
@@ -146,6 +149,8 @@ fn actions(context: &Context, route: &RouteView) -> Markup {
     if route.dead_letters != Some(0) {
         let redrive = html! { p { "Sends them to the target again." } button.main { "Redrive the dead letters" } };
         actions.offer::<RedriveRoute>("redrive", "Redrive", redrive);
+        let discard = html! { p { "No redrive sends them afterwards." } button.danger { "Discard the dead letters" } };
+        actions.offer::<DiscardRouteDeadLetters>("discard", "Discard", discard);
     }
     let delete =
         html! { p { "Also deletes its offsets. Its dead letters stay." } button.danger { "Delete this route" } };

@@ -8,6 +8,7 @@ use futures::channel::oneshot;
 use futures::future::{BoxFuture, OptionFuture, Shared, join_all};
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
+use tiebeam_api::RecordPosition;
 use tiebeam_api::route::{ROUTES_PREFIX, RouteSource, RouteTarget};
 use tiebeam_declared::{Listing, StoreError};
 use tiebeam_kv::{Keys, Watch};
@@ -17,7 +18,7 @@ use tiebeam_topics::catalog::TopicError;
 use tiebeam_topics::consumer::ProcessError;
 use tiebeam_topics::group::{
     Batching, BreakerConfig, ConsumeError, ConsumeOptions, Consumption, Delivery, Forwarder, Handled, Handler,
-    OutageError, PermanentError,
+    OutageError, PermanentError, SuspectError,
 };
 use tiebeam_world::error_chain;
 use tokio::sync::watch;
@@ -287,6 +288,7 @@ impl RunningRoute {
         match self.throttle.send(|| self.attempt(&rule, &topic, &deliveries)).await {
             Ok(handled) => Ok(handled),
             Err(SendError::Outage(reason) | SendError::Throttled { reason, .. }) => Err(OutageError(reason).into()),
+            Err(SendError::Suspect(reason)) => Err(SuspectError(reason).into()),
             Err(error @ SendError::Permanent(_)) => Err(PermanentError::new(error).into()),
             Err(error) => Err(error.into()),
         }
@@ -324,7 +326,9 @@ impl RunningRoute {
                 let at_ms = self.now_ms() + PAUSE_MAX.min(*pause).as_millis() as i64;
                 self.update(|activity| activity.resumes_at_ms = at_ms.max(activity.resumes_at_ms));
             }
-            self.set_error(&format!("partition {partition}, offset {offset}: {error}"));
+            let record = RecordPosition { partition, offset: offset.get() };
+            let now_ms = self.now_ms();
+            self.update(|activity| activity.set_record_error(&self.runner.context.name, now_ms, record, error));
         })
     }
 

@@ -46,6 +46,9 @@ pub(crate) enum SendError {
     /// The target or the record may be the cause. The record becomes a dead letter only if others succeed.
     #[error("{0}")]
     Retryable(String),
+    /// As [`SendError::Retryable`], but the target's own code has failed. Later records of the key may show why.
+    #[error("{0}")]
+    Suspect(String),
     /// The target asks for a pause before the next request.
     #[error("{reason}, and asks for a pause of {pause:?}")]
     Throttled { reason: String, pause: Duration },
@@ -59,7 +62,7 @@ impl SendError {
     pub(crate) fn summary(&self) -> &str {
         match self {
             Self::Outage(reason) | Self::Throttled { reason, .. } => reason,
-            Self::Retryable(_) => "the target or the record may be the cause",
+            Self::Retryable(_) | Self::Suspect(_) => "the target or the record may be the cause",
             Self::Permanent(_) => "the record is the cause",
         }
     }
@@ -245,6 +248,7 @@ fn check_status<B>(target: &RouteTarget, response: &Response<B>) -> Result<(), S
         429 | 503 => Err(SendError::Outage(reason())),
         401..=405 | 407..=409 | 425 => Err(SendError::Retryable(reason())),
         400..500 => Err(SendError::Permanent(reason())),
+        500 => Err(SendError::Suspect(reason())),
         _ => Err(SendError::Retryable(reason())),
     }
 }
@@ -278,7 +282,8 @@ mod tests {
         for status in [429, 503] {
             assert!(matches!(check(status), Err(SendError::Outage(_))), "{status}");
         }
-        for status in [307, 401, 403, 404, 405, 407, 408, 409, 425, 500, 502] {
+        assert!(matches!(check(500), Err(SendError::Suspect(_))));
+        for status in [307, 401, 403, 404, 405, 407, 408, 409, 425, 502] {
             assert!(matches!(check(status), Err(SendError::Retryable(_))), "{status}");
         }
     }

@@ -21,11 +21,14 @@ pub const STORED: &str = "resource-stored";
 pub const DELETED: &str = "resource-deleted";
 /// The notice after dead letters were redriven.
 pub const REDRIVEN: &str = "resource-redriven";
+/// The notice after dead letters were discarded.
+pub const DISCARDED: &str = "resource-discarded";
 
 pub(crate) const NOTICES: &[(&str, &str)] = &[
     (STORED, "The change is stored."),
     (DELETED, "The resource was deleted."),
     (REDRIVEN, "The dead letters are being delivered again."),
+    (DISCARDED, "The dead letters are discarded."),
 ];
 
 /// The maximum number of resources on a page of a list.

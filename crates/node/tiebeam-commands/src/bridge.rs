@@ -7,12 +7,15 @@ use anyhow::Result;
 use clap::{Args, Subcommand};
 use tiebeam_api::bridge::{BridgeSpec, BridgeView};
 use tiebeam_api::operations::{
-    ApplyBridge, DeleteBridge, GetBridge, GetBridgeSpec, ListBridges, PauseBridge, RedriveBridge, ResumeBridge,
+    ApplyBridge, DeleteBridge, DiscardBridgeDeadLetters, GetBridge, GetBridgeSpec, ListBridges, PauseBridge,
+    RedriveBridge, ResumeBridge,
 };
 
 use crate::application::{apply_file, declares};
 use crate::http::{self, Node};
-use crate::output::{Output, count, loss, printable, report, report_redrive, report_spec, report_state, show, time};
+use crate::output::{
+    Output, count, loss, printable, report, report_discard, report_redrive, report_spec, report_state, show, time,
+};
 use crate::spec_file;
 
 /// The arguments of `tiebeam bridge`.
@@ -68,6 +71,13 @@ enum BridgeCommand {
         /// The bridge's name, as `tiebeam bridge list` prints it.
         name: String,
     },
+    /// Give up the dead letters of a bridge, so that no redrive sends them and `tiebeam qa` stops warning. They stay in
+    /// their topic until its retention deletes them.
+    #[command(after_help = "Example: tiebeam bridge discard orders-in")]
+    Discard {
+        /// The bridge's name, as `tiebeam bridge list` prints it.
+        name: String,
+    },
     /// Delete a bridge with its position, and wait until it has stopped. Its dead letters stay.
     #[command(after_help = "Example: tiebeam bridge delete orders-in")]
     Delete {
@@ -100,6 +110,7 @@ fn execute(node: &Node, command: BridgeCommand, output: Output) -> Result<()> {
             report_state(output, &name, "resumed")
         }
         BridgeCommand::Redrive { name } => report_redrive(output, &name, &node.send(RedriveBridge::new(&name))?),
+        BridgeCommand::Discard { name } => report_discard(output, &node.send(DiscardBridgeDeadLetters::new(name))?),
         BridgeCommand::Delete { name } => {
             node.send(DeleteBridge::new(&name))?;
             report_state(output, &name, "deleted")

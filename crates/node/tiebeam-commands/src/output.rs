@@ -9,7 +9,7 @@ use anyhow::Result;
 use clap::ValueEnum;
 use comfy_table::{Table, presets};
 use serde::Serialize;
-use tiebeam_api::{RecordCount, UnansweredNode};
+use tiebeam_api::{RecordCount, RecordPosition, UnansweredNode};
 
 pub use self::terminal::{Stdout, printable, stdout};
 
@@ -82,6 +82,15 @@ pub(crate) fn report_state(output: Output, name: &str, state: &str) -> Result<()
 /// Reports how many dead letters the route or the bridge `name` sends again.
 pub(crate) fn report_redrive(output: Output, name: &str, count: &RecordCount) -> Result<()> {
     report(output, count, &format!("dead letters that {name} sends again: {}", count.records))
+}
+
+pub(crate) fn report_discard(output: Output, count: &RecordCount) -> Result<()> {
+    report(output, count, &format!("dead letters discarded: {}", count.records))
+}
+
+pub(crate) fn report_skip(output: Output, record: &RecordPosition) -> Result<()> {
+    let RecordPosition { partition, offset } = record;
+    report(output, record, &format!("the record at offset {offset} of partition {partition} is a dead letter now"))
 }
 
 /// Asks a person at a terminal whether to continue after a warning. A script always continues.

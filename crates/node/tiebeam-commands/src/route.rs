@@ -5,8 +5,10 @@ use std::process::ExitCode;
 
 use anyhow::Result;
 use clap::{Args, Subcommand};
+use tiebeam_api::RecordPosition;
 use tiebeam_api::operations::{
-    ApplyRoute, DeleteRoute, GetRoute, GetRouteSpec, ListRoutes, PauseRoute, RedriveRoute, ResumeRoute, TestRoute,
+    ApplyRoute, DeleteRoute, DiscardRouteDeadLetters, GetRoute, GetRouteSpec, ListRoutes, PauseRoute, RedriveRoute,
+    ResumeRoute, SkipRouteRecord, TestRoute,
 };
 use tiebeam_api::route::{RouteOutcome, RouteSpec, RouteTest, RouteView};
 
@@ -14,8 +16,8 @@ use crate::application::{apply_file, declares};
 use crate::arguments::text_or_file;
 use crate::http::{self, Node};
 use crate::output::{
-    Output, count, loss, printable, report, report_redrive, report_spec, report_state, show, time, warn_of_all,
-    warn_of_unanswered,
+    Output, count, loss, printable, report, report_discard, report_redrive, report_skip, report_spec, report_state,
+    show, time, warn_of_all, warn_of_unanswered,
 };
 use crate::spec_file;
 
@@ -81,6 +83,28 @@ enum RouteCommand {
         /// The route's name, as `tiebeam route list` prints it.
         name: String,
     },
+    /// Give up the dead letters of a route, so that no redrive sends them and `tiebeam qa` stops warning. They stay in
+    /// their topic until its retention deletes them.
+    #[command(after_help = "Example: tiebeam route discard big-orders")]
+    Discard {
+        /// The route's name, as `tiebeam route list` prints it.
+        name: String,
+    },
+    /// Make a dead letter of a record that waits, so that the later records of its key continue.
+    #[command(after_help = "Example: tiebeam route skip big-orders --partition 0 --offset 17")]
+    Skip {
+        /// The route's name, as `tiebeam route list` prints it.
+        name: String,
+        /// The partition of the record.
+        #[arg(long)]
+        partition: u32,
+        /// The offset of the record. The route's last error names both.
+        #[arg(long)]
+        offset: u64,
+        /// The topic of the record. Only a route that reads two topics of events needs it.
+        #[arg(long)]
+        topic: Option<String>,
+    },
     /// Delete a route with its offsets, and wait until it has stopped. Its dead letters stay.
     #[command(after_help = "Example: tiebeam route delete big-orders")]
     Delete {
@@ -117,6 +141,13 @@ fn execute(node: &Node, command: RouteCommand, output: Output) -> Result<()> {
             report(output, &applied, &format!("{name} is resumed"))
         }
         RouteCommand::Redrive { name } => report_redrive(output, &name, &node.send(RedriveRoute::new(&name))?),
+        RouteCommand::Discard { name } => report_discard(output, &node.send(DiscardRouteDeadLetters::new(name))?),
+        RouteCommand::Skip { name, partition, offset, topic } => {
+            let mut request = SkipRouteRecord::new(name, RecordPosition { partition, offset });
+            request.topic = topic;
+            node.send(request)?;
+            report_skip(output, &RecordPosition { partition, offset })
+        }
         RouteCommand::Delete { name } => {
             node.send(DeleteRoute::new(&name))?;
             report_state(output, &name, "deleted")

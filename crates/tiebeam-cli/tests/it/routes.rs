@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU16, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU16, Ordering};
 use std::time::Duration;
 
 use serde_json::{Value, json};
@@ -292,6 +292,65 @@ fn records_without_a_key_keep_their_order_in_a_topic_with_more_partitions() {
     tiebeam_testkit::http_request(cluster.edge().http, "POST /api/topics/in/records", "", &body.to_string());
     let found = poll_until(|| cluster.json_records("out"), |records| records.len() == values.len());
     assert!(found.iter().zip(&values).all(|(record, value)| record["partition"] == 0 && record["value"] == *value));
+}
+
+/// Starts a cluster whose route `hook` sends the topic `in` to `endpoint`, without retries.
+fn cluster_with_hook(endpoint: &Endpoint) -> Cluster {
+    let cluster = Cluster::for_routes("");
+    cluster.expect(&["topic", "create", "in", "--partitions", "1"], 0, "");
+    let hook = route("hook", "topic = 'in'", &format!("webhook = 'http://{}/'", endpoint.address()));
+    cluster.apply_route(&(hook + "retries = []"), 0, "is stored");
+    cluster
+}
+
+fn bodies(endpoint: &Endpoint) -> Vec<Value> {
+    endpoint.requests().into_iter().map(|request| request.body).collect()
+}
+
+#[test]
+fn operator_follows_the_hints_to_skip_a_waiting_record_and_to_discard_its_letter() {
+    let endpoint = Endpoint::start(|request, _| (if request.body == "bad" { 503 } else { 200 }, String::new()));
+    let cluster = cluster_with_hook(&endpoint);
+    cluster.publish("in", &[json!("bad"), json!("good")]);
+
+    let skip = ["route", "skip", "hook", "--partition", "0", "--offset", "0"];
+    until_qa(cluster.edge(), "topics", 1, &skip.join(" "));
+    cluster.expect(&skip, 0, "is a dead letter now");
+    cluster.until_route("hook", RouteState::Running, 0, 1);
+    cluster.expect(&skip, 1, "has finished that record");
+
+    until_qa(cluster.edge(), "topics", 0, "tiebeam route discard hook");
+    cluster.expect(&["route", "discard", "hook"], 0, "discarded: 1");
+    cluster.until_route("hook", RouteState::Running, 0, 0);
+    assert_eq!(bodies(&endpoint).last(), Some(&json!("good")));
+}
+
+#[test]
+fn bad_records_of_the_only_key_become_dead_letters_when_a_later_one_succeeds() {
+    let endpoint = Endpoint::start(|request, _| (if request.body == "bad" { 500 } else { 200 }, String::new()));
+    let cluster = cluster_with_hook(&endpoint);
+    cluster.publish("in", &[json!("bad"), json!("bad"), json!(1), json!(2)]);
+
+    cluster.until_route("hook", RouteState::Running, 0, 2);
+    let taken: Vec<_> = bodies(&endpoint).into_iter().skip_while(|body| body == "bad").collect();
+    assert_eq!(taken, [1, 2]);
+}
+
+#[test]
+fn outage_with_one_key_makes_no_dead_letter_and_keeps_the_order() {
+    let is_down = AtomicBool::new(true);
+    let endpoint = Endpoint::start(move |request, _| {
+        // A trial ends with the fourth record.
+        let status = if is_down.fetch_and(request.body != 4, Ordering::Relaxed) { 500 } else { 200 };
+        (status, String::new())
+    });
+    let cluster = cluster_with_hook(&endpoint);
+    cluster.publish("in", &[1, 2, 3, 4, 5].map(Value::from));
+
+    poll_until(|| bodies(&endpoint), |bodies| bodies.contains(&json!(4)));
+    cluster.until_route("hook", RouteState::Running, 0, 0);
+    let taken: Vec<_> = bodies(&endpoint).into_iter().skip_while(|body| body != 4).skip(1).collect();
+    assert_eq!(taken, [1, 2, 3, 4, 5]);
 }
 
 /// Fails if records that the filter leaves out count as a sign that the target works.

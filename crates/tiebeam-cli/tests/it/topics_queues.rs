@@ -100,6 +100,13 @@ async fn job_is_delivered_until_it_is_a_dead_letter_and_comes_back_without_its_r
     queue.create(QueueOptions::default().start(GroupStart::End)).await.unwrap();
     assert_eq!((queue.redrive().await.unwrap(), text(&wait_for_job(&queue).await.record)), (1, "b"));
 
+    topics.publish("jobs", "c").await.unwrap();
+    queue.reject(wait_for_job(&queue).await.receipt, "no").await.unwrap();
+    records(topics, &queue.dead_letter_topic(), 4).await;
+    assert_eq!(queue.discard_dead_letters().await.unwrap(), 1);
+    assert_eq!((counts(&queue).await.dead_letters, queue.redrive().await.unwrap()), (0, 0));
+    assert_eq!(take_now(&queue, 9).await, []);
+
     topics.delete("jobs").await.unwrap();
     assert!(matches!(queue.acknowledge(again.receipt).await, Err(QueueError::Topic(TopicError::NotFound(_)))));
     topics.create("jobs", 1).await.unwrap();

@@ -46,6 +46,8 @@ fn every_kind_has_the_same_verbs() {
         (kinds, "list show apply delete"),
         ("route bridge schedule alerts actor", "pause resume"),
         ("route bridge group queue workflow dead-letter durable", "redrive"),
+        ("route bridge group queue durable", "discard"),
+        ("route group", "skip"),
     ] {
         for kind in kinds.split(' ') {
             let help = helps.entry(kind).or_insert_with(|| output_of(&[kind, "--help"]));

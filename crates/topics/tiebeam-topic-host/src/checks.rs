@@ -26,9 +26,9 @@ use tiebeam_world::{lock, now};
 pub(crate) use self::group_lags::GroupLags;
 use self::joins::Joins;
 pub use self::offsets::{OfflinePartition, ReportedOffsets};
-pub(crate) use self::report::READERS_REQUEST;
+pub(crate) use self::report::{LAGS_REQUEST, READERS_REQUEST};
 pub(crate) use self::reporter::Reporter;
-pub use self::rules::LAG_MAX;
+pub use self::rules::{LAG_MAX, redrive_or_discard};
 use self::survey::Survey;
 use crate::node_topics::NodeTopics;
 

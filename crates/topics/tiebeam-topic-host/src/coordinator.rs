@@ -29,7 +29,7 @@ use tiebeam_wire::checksum;
 use tokio::sync::{Mutex, mpsc};
 
 pub(crate) use self::declared::Declaration;
-use crate::announced::{Announced, LEASE, MEMBERS};
+use crate::announced::{Announced, LEASE, MEMBERS, is_announced};
 
 /// The pauses between attempts to reach the key store.
 const RETRY: Backoff = Backoff { first: Duration::from_millis(100), max: Duration::from_secs(5) };
@@ -82,6 +82,15 @@ impl Coordinator for KvCoordinator {
                 Some((group.to_owned(), String::from_utf8_lossy(&pair.value).into_owned()))
             };
             Ok(pairs.into_iter().filter_map(member).collect())
+        }
+        .boxed()
+    }
+
+    fn has_announced_members<'a>(&'a self, topic: &'a str, group: &'a str) -> BoxFuture<'a, Result<bool, JoinError>> {
+        async move {
+            let prefix = format!("{MEMBERS}{topic}/{group}/");
+            let pairs = self.kv.list(&prefix).await.map_err(|error| JoinError(Box::new(error)))?;
+            Ok(pairs.iter().any(|pair| is_announced(&pair.key[prefix.len()..])))
         }
         .boxed()
     }

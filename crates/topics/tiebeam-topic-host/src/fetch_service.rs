@@ -13,7 +13,7 @@ use tiebeam_subsystem::{Availability, Context};
 use tiebeam_topics::fetch::{FetchRequest, FetchServer};
 use tiebeam_wire::{NodeId, Role};
 
-use crate::checks::{READERS_REQUEST, Reporter};
+use crate::checks::{LAGS_REQUEST, READERS_REQUEST, Reporter};
 use crate::offline_partitions::{OFFLINE_REQUEST, OfflineServer};
 use crate::rooms::{REPORT_REQUEST, Rooms};
 
@@ -40,6 +40,9 @@ pub(crate) fn serve(
         }
         if from.role != Role::Admin && body == READERS_REQUEST {
             return reporter.clone().answer().map(Ok).boxed();
+        }
+        if from.role != Role::Admin && body == LAGS_REQUEST {
+            return std::future::ready(Ok(reporter.lags())).boxed();
         }
         if body == OFFLINE_REQUEST {
             return offline.clone().answer().boxed();

@@ -64,9 +64,10 @@ mod volume;
 #[cfg(feature = "backup")]
 pub use backup::{EventBackup, TopicBackup};
 pub use catalog::{Catalog, CreateTopicError, PARTITIONS_MAX};
-pub use checks::{LAG_MAX, OfflinePartition, ReportedOffsets};
+pub use checks::{LAG_MAX, OfflinePartition, ReportedOffsets, redrive_or_discard};
 pub use directories::{Directories, DirectoryError, DirectoryGuard, TopicsSection};
 pub use node_topics::{NodeTopics, TopicAccess, topics_of_client};
+pub use operations::groups::record_position;
 pub use operations::operations;
 pub use operations::problems::{group_problem, read_problem, topic_problem};
 pub use operations::selection::{RecordFilter, decode_records};

@@ -1,7 +1,7 @@
 //! The admin operations on topics, their records, consumer groups, queues and transactions.
 
 mod access;
-mod groups;
+pub(crate) mod groups;
 mod omissions;
 pub(crate) mod problems;
 mod queues;

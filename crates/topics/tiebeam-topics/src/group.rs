@@ -15,6 +15,7 @@
 //!   themselves once [`ConsumeOptions::concurrency`] is more than 1, or one of them failed.
 //! - A record that fails waits for its retry while others go on; then it goes to the dead-letter topic of the group.
 //!   After a [`PermanentError`] it goes there at once. [`Topics::redrive`] sends it to the group again.
+//! - A record that waits holds up only the later ones of its key. [`Topics::skip_record`] makes it a dead letter.
 //! - While a member's circuit breaker is open, it handles no records; see [`Topics::with_breaker`].
 //! - When a partition moves to another member, the old one takes no new records, finishes those in progress, commits,
 //!   and only then releases the partition.
@@ -36,7 +37,9 @@ mod options;
 mod permanent_error;
 mod progress;
 mod redrive;
+mod skip;
 mod source;
+mod trial;
 mod window;
 mod worker;
 mod worker_error;
@@ -60,7 +63,7 @@ pub use self::dead_letter::{
 };
 pub use self::delivery::Delivery;
 #[doc(hidden)]
-pub use self::forward::{Batching, Forwarder, Handled, Handler, OutageError};
+pub use self::forward::{Batching, Forwarder, Handled, Handler, OutageError, SuspectError};
 #[doc(hidden)]
 pub use self::letters::DeadLetters;
 pub use self::options::{ConsumeOptions, GroupStart};

@@ -67,6 +67,17 @@ crate::operations! {
         }
     }
 
+    /// Gives up the dead letters of a bridge, and returns their number.
+    ///
+    /// No redrive sends them, and no check reports them. They stay in their topic until its retention deletes them.
+    DiscardBridgeDeadLetters: POST "/api/bridges/{name}/discard" -> Json<RecordCount> {
+        role: Operator,
+        path {
+            /// The name of the bridge.
+            name: String,
+        }
+    }
+
     /// Deletes a bridge with its position.
     ///
     /// The answer comes when no node runs it any longer. Its dead letters stay.

@@ -178,4 +178,17 @@ crate::operations! {
             queue: String,
         }
     }
+
+    /// Gives up the dead letters of a queue, and returns their number.
+    ///
+    /// No redrive sends them, and no check reports them. They stay in their topic until its retention deletes them.
+    DiscardQueueDeadLetters: POST "/api/topics/{topic}/queues/{queue}/discard" -> Json<RecordCount> {
+        role: Operator,
+        path {
+            /// The name of the topic.
+            topic: String,
+            /// The name of the queue.
+            queue: String,
+        }
+    }
 }

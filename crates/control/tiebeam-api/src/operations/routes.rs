@@ -1,6 +1,6 @@
 use crate::operation::format::{Json, NoContent};
 use crate::route::{AppliedRoute, RouteSpec, RouteTest, RouteTestResult, RouteView};
-use crate::topic::RecordCount;
+use crate::topic::{RecordCount, RecordPosition};
 
 crate::operations! {
     tag = "routes";
@@ -46,6 +46,34 @@ crate::operations! {
         path {
             /// The name of the route.
             name: String,
+        }
+    }
+
+    /// Gives up the dead letters of a route, and returns their number.
+    ///
+    /// No redrive sends them, and no check reports them. They stay in their topic until its retention deletes them.
+    DiscardRouteDeadLetters: POST "/api/routes/{name}/discard" -> Json<RecordCount> {
+        role: Operator,
+        path {
+            /// The name of the route.
+            name: String,
+        }
+    }
+
+    /// Makes a dead letter of a record that waits in a route, so that the later records of its key continue.
+    SkipRouteRecord: POST "/api/routes/{name}/skip" -> NoContent {
+        role: Operator,
+        path {
+            /// The name of the route.
+            name: String,
+        }
+        optional {
+            /// The topic of the record. Only a route that reads two topics of events needs it.
+            topic: String,
+        }
+        body {
+            /// The record that waits.
+            record: RecordPosition as Json,
         }
     }
 

@@ -1,6 +1,6 @@
 use std::collections::BTreeMap;
 
-use crate::operation::format::Json;
+use crate::operation::format::{Json, NoContent};
 use crate::{
     DelayedRecords, Deleted, GroupReset, GroupView, LossView, NewRecords, RecordCount, RecordPosition, RecordsPage,
     TopicChange, TopicDetails, TopicOptions, TopicPreset, TopicSettingView, TopicUpdate, TopicView,
@@ -230,6 +230,44 @@ crate::operations! {
         optional {
             /// The group's dead-letter topic, if it isn't `TOPIC.GROUP.dead-letter`.
             dead_letter_topic: String,
+        }
+    }
+
+    /// Gives up the dead letters of a consumer group, and returns their number.
+    ///
+    /// No redrive sends them, and no check reports them. They stay in their topic until its retention deletes them.
+    DiscardGroupDeadLetters: POST "/api/topics/{topic}/groups/{group}/discard" -> Json<RecordCount> {
+        role: Operator,
+        path {
+            /// The name of the topic.
+            topic: String,
+            /// The name of the group.
+            group: String,
+        }
+        optional {
+            /// The group's dead-letter topic, if it isn't `TOPIC.GROUP.dead-letter`.
+            dead_letter_topic: String,
+        }
+    }
+
+    /// Makes a dead letter of a record that waits in a consumer group, so that the later records of its key continue.
+    ///
+    /// This is for groups of Rust programs. Kafka's clients follow only the group's offset.
+    SkipGroupRecord: POST "/api/topics/{topic}/groups/{group}/skip" -> NoContent {
+        role: Operator,
+        path {
+            /// The name of the topic.
+            topic: String,
+            /// The name of the group.
+            group: String,
+        }
+        optional {
+            /// The group's dead-letter topic, if it isn't `TOPIC.GROUP.dead-letter`.
+            dead_letter_topic: String,
+        }
+        body {
+            /// The record that waits.
+            record: RecordPosition as Json,
         }
     }
 

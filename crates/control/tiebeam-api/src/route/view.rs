@@ -2,7 +2,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::spec::RouteSpec;
-use crate::{LossView, UnansweredNode};
+use crate::{LossView, RecordPosition, UnansweredNode};
 
 /// A route with its progress.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -65,6 +65,9 @@ pub struct RouteFailure {
     pub node: String,
     /// What has failed and why, as text for people.
     pub error: String,
+    /// The record whose attempt has failed; none for other failures.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub record: Option<RecordPosition>,
 }
 
 /// The result of applying a route.

@@ -9,14 +9,15 @@ use serde::Serialize;
 use serde_json::json;
 use tiebeam_admin_client::ErrorKind;
 use tiebeam_api::operations::{
-    DeleteGroup, GetGroup, ListGroups, ListLosses, ListTopicGroups, ListTopics, RedriveGroup, ResetGroup,
+    DeleteGroup, DiscardGroupDeadLetters, GetGroup, ListGroups, ListLosses, ListTopicGroups, ListTopics, RedriveGroup,
+    ResetGroup, SkipGroupRecord,
 };
-use tiebeam_api::{GroupPartitionView, GroupReset, GroupView, LossView};
+use tiebeam_api::{GroupPartitionView, GroupReset, GroupView, LossView, RecordPosition};
 use tiebeam_topics::group::dead_letter_topic;
 use tiebeam_topics::loss::Reader;
 
 use crate::http::{self, Node};
-use crate::output::{Output, loss, report, show, stdout, warn};
+use crate::output::{Output, loss, report, report_discard, report_skip, show, stdout, warn};
 
 /// The arguments of `tiebeam group`.
 #[derive(Debug, clap::Args)]
@@ -62,6 +63,32 @@ enum GroupCommand {
     Redrive {
         topic: String,
         group: String,
+        /// The group's dead-letter topic, if it isn't TOPIC.GROUP.dead-letter.
+        #[arg(long)]
+        dead_letter_topic: Option<String>,
+    },
+    /// Give up the dead letters of a group, so that no redrive sends them and `tiebeam qa` stops warning. They stay in
+    /// their topic until its retention deletes them.
+    #[command(after_help = "Example: tiebeam group discard orders billing")]
+    Discard {
+        topic: String,
+        group: String,
+        /// The group's dead-letter topic, if it isn't TOPIC.GROUP.dead-letter.
+        #[arg(long)]
+        dead_letter_topic: Option<String>,
+    },
+    /// Make a dead letter of a record that waits in the group of a Rust program, so that the later records of its key
+    /// continue.
+    #[command(after_help = "Example: tiebeam group skip orders billing --partition 0 --offset 17")]
+    Skip {
+        topic: String,
+        group: String,
+        /// The partition of the record.
+        #[arg(long)]
+        partition: u32,
+        /// The offset of the record. `tiebeam group describe` shows that of the oldest one that waits.
+        #[arg(long)]
+        offset: u64,
         /// The group's dead-letter topic, if it isn't TOPIC.GROUP.dead-letter.
         #[arg(long)]
         dead_letter_topic: Option<String>,
@@ -143,6 +170,17 @@ pub(super) fn run(args: Args) -> Result<()> {
                     count.records
                 ),
             }?)
+        }
+        GroupCommand::Discard { topic, group, dead_letter_topic } => {
+            let mut request = DiscardGroupDeadLetters::new(topic, group);
+            request.dead_letter_topic = dead_letter_topic;
+            report_discard(output, &node.send(request)?)
+        }
+        GroupCommand::Skip { topic, group, partition, offset, dead_letter_topic } => {
+            let mut request = SkipGroupRecord::new(topic, group, RecordPosition { partition, offset });
+            request.dead_letter_topic = dead_letter_topic;
+            node.send(request)?;
+            report_skip(output, &RecordPosition { partition, offset })
         }
         GroupCommand::Delete { topic, group } => {
             node.send(DeleteGroup::new(&topic, &group))?;

@@ -5,8 +5,8 @@ use std::time::Duration;
 use anyhow::Result;
 use clap::Subcommand;
 use tiebeam_api::operations::{
-    AcknowledgeJobs, CreateQueue, DeleteQueue, ExtendJobs, GetQueue, ListQueues, PostponeJobs, RedriveQueue,
-    RejectJobs, ReleaseJobs, TakeJobs,
+    AcknowledgeJobs, CreateQueue, DeleteQueue, DiscardQueueDeadLetters, ExtendJobs, GetQueue, ListQueues, PostponeJobs,
+    RedriveQueue, RejectJobs, ReleaseJobs, TakeJobs,
 };
 use tiebeam_api::{Data, JobCountsView, JobView, QueueChange, QueuePartitionView, QueueView, Receipts, RecordCount};
 use tiebeam_units::parse_duration_ms;
@@ -121,6 +121,10 @@ enum QueueCommand {
     /// Make jobs of the queue's dead letters again.
     #[command(after_help = "Example: tiebeam queue redrive images resize")]
     Redrive { topic: String, queue: String },
+    /// Give up the dead letters of a queue, so that no redrive sends them and `tiebeam qa` stops warning. They stay in
+    /// their topic until its retention deletes them.
+    #[command(after_help = "Example: tiebeam queue discard images resize")]
+    Discard { topic: String, queue: String },
     /// Delete a queue with its leases. The records and the dead letters stay.
     #[command(after_help = "Example: tiebeam queue delete images resize")]
     Delete { topic: String, queue: String },
@@ -173,6 +177,9 @@ pub(super) fn run(args: Args) -> Result<()> {
         }
         QueueCommand::Redrive { topic, queue } => {
             counted(node.send(RedriveQueue::new(topic, queue))?, "dead letters sent again")
+        }
+        QueueCommand::Discard { topic, queue } => {
+            counted(node.send(DiscardQueueDeadLetters::new(topic, queue))?, "dead letters discarded")
         }
         QueueCommand::Delete { topic, queue } => {
             let deleted = node.timeout(CHANGE_TIMEOUT).send(DeleteQueue::new(&topic, &queue))?;

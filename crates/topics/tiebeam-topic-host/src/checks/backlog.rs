@@ -29,12 +29,13 @@ pub(super) struct Backlog {
 impl Backlog {
     pub(super) fn of_group(topic: &TopicSurvey, group: &str) -> Self {
         let mut backlog = Self::default();
-        for PartitionSurvey { status, report } in &topic.partitions {
+        for PartitionSurvey { status, report, lags } in &topic.partitions {
             let committed = committed(status, group);
             let joined_at = topic.kafka_groups.get(group).and_then(|ends| ends.get(&status.partition)).copied();
             let position = committed.or(joined_at).unwrap_or(0).max(status.start_offset);
             let end = report.as_ref().and_then(|report| report.records_end).unwrap_or(status.end_offset);
-            let waiting_before = |offset: u64| offset.min(end).saturating_sub(position);
+            let open = lags.get(group).copied().unwrap_or(u64::MAX);
+            let waiting_before = |offset: u64| offset.min(end).saturating_sub(position).min(open);
             backlog.waiting += waiting_before(end);
 
             let Some(report) = report else { continue };
@@ -53,7 +54,7 @@ impl Backlog {
 
     pub(super) fn of_queue(topic: &TopicSurvey, queue: &str) -> Self {
         let mut backlog = Self::default();
-        for PartitionSurvey { status, report } in &topic.partitions {
+        for PartitionSurvey { status, report, .. } in &topic.partitions {
             let Some(report) = report else { continue };
             // A partition that is newer than the queue has no state of it before the first take.
             let ready = status.end_offset.saturating_sub(status.start_offset);
@@ -71,7 +72,7 @@ impl Backlog {
 
     /// Adds the dead letters of a queue, whose state in the topic `letters` has the name `state`.
     pub(super) fn add_letters(&mut self, letters: &TopicSurvey, state: &str) {
-        for PartitionSurvey { status, report } in &letters.partitions {
+        for PartitionSurvey { status, report, .. } in &letters.partitions {
             let Some(report) = report else { continue };
             match report.queues.get(state) {
                 Some(jobs) => self.add_jobs(jobs),

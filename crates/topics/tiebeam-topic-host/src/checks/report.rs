@@ -10,7 +10,11 @@ use tiebeam_wire::codec::{self, DecodeError};
 /// Asks a core for its [`Report`], on the service of topics. It is shorter than any fetch request.
 pub(crate) const READERS_REQUEST: &[u8] = &[VERSION];
 
+/// Asks a core for its [`LagReport`], in the same way. Needs cluster version 5.
+pub(crate) const LAGS_REQUEST: &[u8] = &[LAGS_VERSION];
+
 const VERSION: u8 = 0xf7;
+const LAGS_VERSION: u8 = 0xfa;
 
 /// How long a reader that works may take between two commits. Kafka Connect commits once a minute.
 pub(super) const COMMIT_INTERVAL_MAX: Duration = Duration::from_secs(70);
@@ -62,9 +66,33 @@ impl Report {
     }
 }
 
+/// The lags of the groups that have finished records beyond their offsets, in the partitions that a core leads. They
+/// are listed by topic, partition and group.
+#[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct LagReport(pub(super) BTreeMap<(String, u32), BTreeMap<String, u64>>);
+
+impl LagReport {
+    pub(super) fn encode(&self) -> Bytes {
+        codec::encode(LAGS_VERSION, self).into()
+    }
+
+    pub(super) fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
+        codec::decode(LAGS_VERSION, bytes)
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// Sent between nodes of different releases.
+    #[test]
+    fn lags_are_golden() {
+        let report = LagReport([(("t".to_owned(), 2), [("g".to_owned(), 3)].into())].into());
+        let golden = b"\xfa\x01\x01t\x02\x01\x01g\x03";
+        assert_eq!((LAGS_REQUEST, &report.encode()[..]), (&b"\xfa"[..], &golden[..]));
+        assert_eq!(LagReport::decode(golden).unwrap(), report);
+    }
 
     /// Sent between nodes of different releases.
     #[test]

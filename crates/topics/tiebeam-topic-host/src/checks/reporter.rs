@@ -17,7 +17,7 @@ use tiebeam_topics::partition::{JobCounts, Partition};
 use tiebeam_wire::{GroupId, Instant, NodeId};
 use tokio::sync::Mutex;
 
-use super::report::{BACKLOG_AGE_MAX, COMMIT_INTERVAL_MAX, PartitionReport, QueueReport, Report};
+use super::report::{BACKLOG_AGE_MAX, COMMIT_INTERVAL_MAX, LagReport, PartitionReport, QueueReport, Report};
 use crate::consumers::Consumers;
 use crate::hosted_partition::HostedPartition;
 use crate::queues::OldestJobs;
@@ -76,6 +76,18 @@ impl Reporter {
                 report.0.entry(name.topic.to_string()).or_default().insert(name.partition, partition);
             }
             tiebeam_world::consume_budget().await;
+        }
+        report.encode()
+    }
+
+    /// Returns the encoded [`LagReport`].
+    pub(crate) fn lags(&self) -> Bytes {
+        let mut report = LagReport::default();
+        for HostedPartition { name, group } in self.consumers.partitions() {
+            let lags = group.read(Partition::lags_with_done_records);
+            if !lags.is_empty() && group.leader() == Some(self.node) {
+                report.0.insert((name.topic.to_string(), name.partition), lags);
+            }
         }
         report.encode()
     }

@@ -70,7 +70,7 @@ pub(super) fn problems(survey: &Survey) -> Vec<ClusterProblem> {
             problems.extend(of_queue(survey, name, queue));
         }
         if !owned_letters.contains(name) {
-            problems.extend(dead_letters(name, topic));
+            problems.extend(dead_letters(survey, name, topic));
         }
     }
 
@@ -136,7 +136,13 @@ fn of_group(survey: &Survey, topic: &str, group: &str) -> Vec<ClusterProblem> {
         problems.push(ProblemKind::Unread.problem_type().of(&object, what, remedy));
     }
 
-    problems.extend(of_backlog(&backlog, topic, &object, &format!("group {group}")));
+    let mut old = of_backlog(&backlog, topic, &object, &format!("group {group}"));
+    let has_rust_members = surveyed.groups_with_members.contains(group) && !surveyed.kafka_groups.contains_key(group);
+    if let Some(problem) = old.as_mut().filter(|_| has_rust_members) {
+        let skip = format!("tiebeam group skip {topic} {group} --partition NUMBER --offset NUMBER");
+        problem.remedy = format!("{}; if a bad record holds it up, run {skip}", problem.remedy);
+    }
+    problems.extend(old);
     problems
 }
 
@@ -160,7 +166,7 @@ fn of_queue(survey: &Survey, topic: &str, queue: &str) -> Vec<ClusterProblem> {
 
     if dead_letters > 0 {
         let what = format!("queue {queue} of {topic} has dead letters: {dead_letters}");
-        let remedy = format!("fix the cause, then run tiebeam queue redrive {topic} {queue}");
+        let remedy = redrive_or_discard("queue", &format!("{topic} {queue}"));
         problems.push(QUEUE_DEAD_LETTERS.of(&object, what, remedy));
     }
     problems.extend(of_backlog(&backlog, topic, &format!("{topic}/queue:{queue}"), &format!("queue {queue}")));
@@ -203,7 +209,7 @@ fn owned_letters(survey: &Survey) -> BTreeSet<String> {
     letters
 }
 
-fn dead_letters(name: &str, topic: &TopicSurvey) -> Option<ClusterProblem> {
+fn dead_letters(survey: &Survey, name: &str, topic: &TopicSurvey) -> Option<ClusterProblem> {
     let redrive = topic.consumers().find_map(|consumer| consumer.strip_suffix(REDRIVEN)?.rsplit_once(':'));
     let has_letters = |PartitionSurvey { status, .. }: &PartitionSurvey| {
         let redriven = status.consumers.iter().filter(|consumer| consumer.name.ends_with(REDRIVEN));
@@ -214,14 +220,31 @@ fn dead_letters(name: &str, topic: &TopicSurvey) -> Option<ClusterProblem> {
         return None;
     }
 
-    let command = match redrive {
+    let arguments = match redrive {
         // The source of a pipeline has no topic in this cluster.
-        Some(("*", group)) if InternalGroup::of(group).is_none() => format!("tiebeam group redrive {name} {group}"),
+        Some(("*", group)) if InternalGroup::of(group).is_none() => format!("{name} {group}"),
         Some((source, group)) if !name.ends_with(".dead-letter") => {
-            format!("tiebeam group redrive {source} {group} --dead-letter-topic {name}")
+            format!("{source} {group} --dead-letter-topic {name}")
         }
-        _ => "tiebeam group redrive".to_owned(),
+        _ => group_with_letters(survey, name).unwrap_or_else(|| "TOPIC GROUP".to_owned()),
     };
-    let remedy = format!("fix the cause, then run {command}; delete the topic if its group or queue is gone");
+    let remedy = format!("{}; delete the topic if its group or queue is gone", redrive_or_discard("group", &arguments));
     Some(DEAD_LETTERS.of(name, format!("{name} has records that no consumer could handle"), remedy))
+}
+
+/// Returns the topic and the group, with a blank between them, whose default dead-letter topic is `letters`.
+fn group_with_letters(survey: &Survey, letters: &str) -> Option<String> {
+    survey.topics.iter().filter(|(name, _)| letters.starts_with(&name.replace(':', "-"))).find_map(|(name, topic)| {
+        let group = topic.groups().into_iter().find(|group| dead_letter_topic(name, group) == letters)?;
+        Some(format!("{name} {group}"))
+    })
+}
+
+/// Returns the remedy for the dead letters of a reader. `kind` and `arguments` select the reader in a command.
+#[must_use]
+pub fn redrive_or_discard(kind: &str, arguments: &str) -> String {
+    format!(
+        "fix the cause, then run tiebeam {kind} redrive {arguments}; \
+         or give them up with tiebeam {kind} discard {arguments}"
+    )
 }

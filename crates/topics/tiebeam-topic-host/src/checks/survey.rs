@@ -8,9 +8,9 @@ use futures::future::{join_all, join3};
 use tiebeam_api::PartitionStatus;
 use tiebeam_cluster::{Cluster, RequestError, Service};
 use tiebeam_subsystem::{CheckError, ClusterState};
-use tiebeam_wire::NodeId;
+use tiebeam_wire::{ClusterVersion, NodeId};
 
-use super::report::{PartitionReport, READERS_REQUEST, Report};
+use super::report::{LAGS_REQUEST, LagReport, PartitionReport, READERS_REQUEST, Report};
 use crate::announced::{MEMBERS, is_announced};
 use crate::coordinator::Declaration;
 use crate::node_topics::NodeTopics;
@@ -43,6 +43,8 @@ pub(super) struct PartitionSurvey {
     pub(super) status: PartitionStatus,
     /// Is missing if the leader gave none, or has just changed.
     pub(super) report: Option<PartitionReport>,
+    /// The lags of the groups that have finished records beyond their offsets.
+    pub(super) lags: BTreeMap<String, u64>,
 }
 
 impl Survey {
@@ -82,7 +84,9 @@ impl Survey {
                 requests.push(ask(cluster, NodeId(member.id)));
             }
         }
-        let answers = join_all(requests).await;
+        let lag_requests: Vec<_> = cores.iter().map(|core| ask_for_lags(cluster, NodeId(core.id))).collect();
+        let (answers, lags) = futures::join!(join_all(requests), join_all(lag_requests));
+        let mut lags: BTreeMap<_, _> = lags.into_iter().flat_map(|report| report.0).collect();
 
         let mut all = Report::default();
         for (core, answer) in cores.into_iter().zip(answers) {
@@ -100,7 +104,8 @@ impl Survey {
         for status in state.view.partitions() {
             let report = all.0.get_mut(&status.topic).and_then(|topic| topic.remove(&status.partition));
             let topic = self.topics.entry(status.topic.clone()).or_default();
-            topic.partitions.push(PartitionSurvey { status: status.clone(), report });
+            let lags = lags.remove(&(status.topic.clone(), status.partition)).unwrap_or_default();
+            topic.partitions.push(PartitionSurvey { status: status.clone(), report, lags });
         }
     }
 }
@@ -111,6 +116,16 @@ async fn ask(cluster: &Cluster, core: NodeId) -> Result<Report, CheckError> {
         Err(RequestError::Failed(_)) => Ok(Report::default()),
         answer => Ok(Report::decode(&answer?)?),
     }
+}
+
+/// Without an answer, all records after a group's offset count as open.
+async fn ask_for_lags(cluster: &Cluster, core: NodeId) -> LagReport {
+    if cluster.version() < ClusterVersion::V5 {
+        return LagReport::default();
+    }
+    let answer = cluster.request(core, Service::TOPICS, Bytes::from_static(LAGS_REQUEST), REPORT_TIMEOUT).await;
+    let report = answer.inspect_err(|error| tracing::debug!(%core, %error, "lags may include done records")).ok();
+    report.and_then(|report| LagReport::decode(&report).ok()).unwrap_or_default()
 }
 
 impl TopicSurvey {

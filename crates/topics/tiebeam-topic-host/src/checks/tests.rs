@@ -24,7 +24,7 @@ fn add<'a>(survey: &'a mut Survey, topic: &str, kept: Range<u64>, groups: &[(&st
         bytes: 0,
     };
     let partitions = &mut survey.topics.entry(topic.to_owned()).or_default().partitions;
-    partitions.push(PartitionSurvey { status, report: None });
+    partitions.push(PartitionSurvey { status, report: None, lags: Default::default() });
     partitions.last_mut().unwrap().report.insert(PartitionReport::default())
 }
 
@@ -112,7 +112,8 @@ fn dead_letters_are_reported_until_they_are_sent_again_or_deleted() {
     add(&mut survey, "t.new.dead-letter", 1..2, &[]);
     add(&mut survey, "unread", 0..2, &[("*:source:redriven", 1)]);
     assert_eq!(found(&survey), ["queue_dead_letters t/jobs", "dead_letters t.new.dead-letter", "dead_letters unread"]);
-    assert!(remedies(&survey)[0].ends_with("tiebeam queue redrive t jobs"));
+    assert!(remedies(&survey)[0].contains("tiebeam queue redrive t jobs;"));
+    assert!(remedies(&survey)[0].ends_with("tiebeam queue discard t jobs"));
     assert!(remedies(&survey)[2].contains("tiebeam group redrive unread source;"));
 }
 

@@ -2,13 +2,16 @@
 
 use futures::future::{join_all, try_join_all};
 use tiebeam_admin::{Call, Need, Operations, Problem};
-use tiebeam_api::operations::{DeleteGroup, GetGroup, ListGroups, ListTopicGroups, RedriveGroup, ResetGroup};
-use tiebeam_api::{Deleted, GroupPartitionView, GroupView, Operation as _, RecordCount};
+use tiebeam_api::operations::{
+    DeleteGroup, DiscardGroupDeadLetters, GetGroup, ListGroups, ListTopicGroups, RedriveGroup, ResetGroup,
+    SkipGroupRecord,
+};
+use tiebeam_api::{Deleted, GroupPartitionView, GroupView, Operation as _, RecordCount, RecordPosition};
 use tiebeam_rights::Action::{Delete, Describe, Read};
 use tiebeam_rights::ResourceType::{Group, Topic};
 use tiebeam_topics::catalog::TopicError;
 use tiebeam_topics::internal::InternalGroup;
-use tiebeam_topics::{GroupError, GroupStatus, Start, TopicStatus, Topics};
+use tiebeam_topics::{GroupError, GroupStatus, Offset, Position, Start, TopicStatus, Topics};
 use tiebeam_units::Moment;
 
 use super::access::on_topic;
@@ -24,6 +27,8 @@ pub(super) fn operations(topics: &Topics) -> Operations {
         .with_state(topics, describe)
         .with_state(topics, reset)
         .with_state(topics, redrive)
+        .with_state(topics, discard)
+        .with_state(topics, skip)
         .with_state(topics, delete)
         .allow_by_acls(&[ListGroups::DECLARATION], &[Need::any(Describe, Group)])
         .allow_by_acls(&[ListTopicGroups::DECLARATION], &[on_topic(Describe)])
@@ -122,6 +127,36 @@ async fn redrive(topics: Topics, _: Call, request: RedriveGroup) -> Result<Recor
     }
     let records = topics.redrive(&topic, &group, dead_letter_topic.as_deref()).await.map_err(group_problem)?;
     Ok(RecordCount { records })
+}
+
+async fn discard(topics: Topics, _: Call, request: DiscardGroupDeadLetters) -> Result<RecordCount, Problem> {
+    let DiscardGroupDeadLetters { topic, group, dead_letter_topic, .. } = request;
+    refuse_internal(&group)?;
+    let discarded = topics.discard_dead_letters(&topic, &group, dead_letter_topic.as_deref()).await;
+    Ok(RecordCount { records: discarded.map_err(group_problem)? })
+}
+
+async fn skip(topics: Topics, _: Call, request: SkipGroupRecord) -> Result<(), Problem> {
+    let SkipGroupRecord { topic, group, record, dead_letter_topic, .. } = request;
+    refuse_internal(&group)?;
+    let position = record_position(&record)?;
+    topics.skip_record(&topic, &group, position, dead_letter_topic.as_deref()).await.map_err(group_problem)
+}
+
+/// The owners of these groups have their dead letters elsewhere.
+fn refuse_internal(group: &str) -> Result<(), Problem> {
+    let Some(owner) = InternalGroup::of(group) else { return Ok(()) };
+    let hint = "use the commands of the route, the bridge or the group that was redriven";
+    Err(Problem::conflict(format!("group {group} belongs to {owner}; hint: {hint}")))
+}
+
+/// Converts the position of a record in a request.
+///
+/// # Errors
+/// Status 400, if no partition can have the offset.
+pub fn record_position(record: &RecordPosition) -> Result<Position, Problem> {
+    let too_large = || Problem::invalid(format!("offset {} is larger than {}", record.offset, Offset::MAX));
+    Ok(Position { partition: record.partition, offset: Offset::new(record.offset).ok_or_else(too_large)? })
 }
 
 async fn delete(topics: Topics, _: Call, DeleteGroup { topic, group, .. }: DeleteGroup) -> Result<Deleted, Problem> {

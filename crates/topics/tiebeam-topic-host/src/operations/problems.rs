@@ -23,6 +23,8 @@ pub fn group_problem(error: GroupError) -> Problem {
         GroupError::Active { .. }
         | GroupError::Conflict { .. }
         | GroupError::Partition { .. }
+        | GroupError::NotSkipped { .. }
+        | GroupError::Upgrade(_)
         | GroupError::Internal(_) => StatusCode::CONFLICT,
         _ => StatusCode::SERVICE_UNAVAILABLE,
     };

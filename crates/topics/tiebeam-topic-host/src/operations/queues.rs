@@ -5,8 +5,8 @@ use std::time::Duration;
 use futures::{FutureExt, StreamExt, stream};
 use tiebeam_admin::{Call, Need, Operations, Problem};
 use tiebeam_api::operations::{
-    AcknowledgeJobs, CreateQueue, DeleteQueue, ExtendJobs, GetQueue, ListQueues, PostponeJobs, RedriveQueue,
-    RejectJobs, ReleaseJobs, TakeJobs,
+    AcknowledgeJobs, CreateQueue, DeleteQueue, DiscardQueueDeadLetters, ExtendJobs, GetQueue, ListQueues, PostponeJobs,
+    RedriveQueue, RejectJobs, ReleaseJobs, TakeJobs,
 };
 use tiebeam_api::{
     Deleted, JobCountsView, JobView, Operation as _, QueuePartitionView, QueueView, Receipts, RecordCount,
@@ -48,6 +48,7 @@ pub(super) fn operations(topics: &Topics) -> Operations {
         .with_state(topics, create)
         .with_state(topics, delete)
         .with_state(topics, redrive)
+        .with_state(topics, discard)
         .with_state(topics, take)
         .with_state(topics, acknowledge)
         .with_state(topics, extend)
@@ -129,6 +130,11 @@ async fn redrive(
     RedriveQueue { topic, queue, .. }: RedriveQueue,
 ) -> Result<RecordCount, Problem> {
     let records = topics.queue(&topic, &queue).redrive().await.map_err(queue_problem)?;
+    Ok(RecordCount { records })
+}
+
+async fn discard(topics: Topics, _: Call, request: DiscardQueueDeadLetters) -> Result<RecordCount, Problem> {
+    let records = topics.queue(&request.topic, &request.queue).discard_dead_letters().await.map_err(queue_problem)?;
     Ok(RecordCount { records })
 }
 

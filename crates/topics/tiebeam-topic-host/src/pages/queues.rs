@@ -3,7 +3,7 @@
 use futures::FutureExt as _;
 use maud::{Markup, html};
 use tiebeam_admin::Access;
-use tiebeam_api::operations::{CreateQueue, DeleteQueue, GetQueue, ListQueues, RedriveQueue};
+use tiebeam_api::operations::{CreateQueue, DeleteQueue, DiscardQueueDeadLetters, GetQueue, ListQueues, RedriveQueue};
 use tiebeam_api::{JobCountsView, QueueChange, QueueView};
 use tiebeam_dashboard::elements::{Tone, count, duration, empty, grouped, lost, state, tile, unknown};
 use tiebeam_dashboard::{
@@ -76,6 +76,10 @@ async fn change(context: &Context, address: &Address, fields: &Fields) -> Result
         "redrive" => {
             context.run(RedriveQueue::new(topic, name)).await?;
             Ok(Done::new(queue_link(topic, name), resource::REDRIVEN))
+        }
+        "discard" => {
+            context.run(DiscardQueueDeadLetters::new(topic, name)).await?;
+            Ok(Done::new(queue_link(topic, name), resource::DISCARDED))
         }
         "delete" => {
             context.run(DeleteQueue::new(topic, name)).await?;
@@ -182,6 +186,8 @@ fn actions(context: &Context, queue: &QueueView) -> Markup {
     if queue.jobs.dead_letters > 0 {
         let redrive = html! { p { "Makes jobs of them again." } button.main { "Redrive the dead letters" } };
         actions.offer::<RedriveQueue>("redrive", "Redrive", redrive);
+        let discard = html! { p { "No redrive sends them afterwards." } button.danger { "Discard the dead letters" } };
+        actions.offer::<DiscardQueueDeadLetters>("discard", "Discard", discard);
     }
     let delete = html! { p { "Forgets which jobs are done. Records and dead letters stay." } button.danger { "Delete this queue" } };
     actions.offer::<DeleteQueue>("delete", "Delete", delete);

@@ -3,6 +3,7 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use futures::future::join_all;
+use tiebeam_wire::UpgradeNeeded;
 
 use super::{Start, TopicStatus, Topics};
 use crate::catalog::{TopicError, TopicMeta};
@@ -10,7 +11,7 @@ use crate::group::{AnnouncedMember, JoinError};
 use crate::internal::{GroupUse, InternalError};
 use crate::loss::Reader;
 use crate::partition::{Command, CommitReply, Extent, decode_reply};
-use crate::{Offset, ReadError};
+use crate::{Offset, Position, ReadError};
 
 /// How long a partition may take to reset or delete a group.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(15);
@@ -100,6 +101,19 @@ pub enum GroupError {
     /// A route, a bridge or a redrive keeps its position in the group. Nothing was changed.
     #[error(transparent)]
     Internal(#[from] InternalError),
+    /// The record can't be made a dead letter. Nothing was changed.
+    #[error("group {group} can't skip offset {} of partition {}: {reason}", position.offset, position.partition)]
+    NotSkipped {
+        /// The group that was to skip the record.
+        group: String,
+        /// The place of the record in the group's topic.
+        position: Position,
+        /// Why it can't, in words for the user.
+        reason: &'static str,
+    },
+    /// The operation needs a newer cluster version. Nothing was changed.
+    #[error(transparent)]
+    Upgrade(#[from] UpgradeNeeded),
 }
 
 impl GroupError {

@@ -13,7 +13,7 @@ use tiebeam_world::error_chain;
 use super::breaker::{Call, Verdict};
 use super::context::Context;
 use super::delivery::Delivery;
-use super::forward::{Handled, OutageError};
+use super::forward::{Handled, OutageError, SuspectError};
 use super::permanent_error::is_permanent;
 use super::window::{Evidence, Failure, Window};
 use crate::Offset;
@@ -28,16 +28,20 @@ pub(super) type Attempt = BoxFuture<'static, (Offset, Outcome)>;
 pub(super) enum Outcome {
     Handled(Handled),
     Failed(Failed),
+    /// A trial has ended. The waiting record is among those that are `done` if it has become a dead letter.
+    Tried {
+        done: Vec<Offset>,
+    },
 }
 
 /// An attempt that has failed.
 pub(super) struct Failed {
     /// The topic of the record.
     origin: String,
-    delivery: Delivery,
+    pub(super) delivery: Delivery,
     error: String,
     cause: Cause,
-    took: Duration,
+    pub(super) took: Duration,
     /// `None` if no circuit breaker protects the record.
     verdict: Option<Verdict>,
 }
@@ -48,6 +52,8 @@ enum Cause {
     Record,
     /// The handler returned an [`OutageError`].
     Target,
+    /// The handler returned a [`SuspectError`].
+    Suspect,
     Panic,
     Unknown,
 }
@@ -81,6 +87,7 @@ impl Context {
                 }
                 Ok(Ok(Err(error))) if is_permanent(&*error) => (Cause::Record, error_chain(&*error)),
                 Ok(Ok(Err(error))) if error.is::<OutageError>() => (Cause::Target, error_chain(&*error)),
+                Ok(Ok(Err(error))) if error.is::<SuspectError>() => (Cause::Suspect, error_chain(&*error)),
                 Ok(Ok(Err(error))) => (Cause::Unknown, error_chain(&*error)),
                 Ok(Err(panic)) => {
                     (Cause::Panic, format!("handler panicked: {}", tiebeam_world::panic_message(&*panic)))
@@ -96,8 +103,8 @@ impl Context {
         .boxed()
     }
 
-    /// Applies an outcome to the window. If the record has no further attempt, returns the future that publishes it as
-    /// a dead letter.
+    /// Applies an outcome to the window. Returns the work on the record that follows at once: a trial, or the
+    /// publication of its dead letter.
     pub(super) fn conclude(self: &Arc<Self>, window: &mut Window, offset: Offset, outcome: Outcome) -> Option<Attempt> {
         let failed = match outcome {
             Outcome::Handled(handled) => {
@@ -105,6 +112,13 @@ impl Context {
                 if handled.has_reached_target {
                     window.note_success(offset, tiebeam_world::now());
                 }
+                return None;
+            }
+            Outcome::Tried { done } => {
+                if let Some(breaker) = self.breaker.as_ref().filter(|_| !done.contains(&offset)) {
+                    window.park(offset, tiebeam_world::now(), breaker.pause);
+                }
+                done.into_iter().for_each(|offset| window.finish(offset));
                 return None;
             }
             Outcome::Failed(failed) => failed,
@@ -121,14 +135,23 @@ impl Context {
             return None;
         }
 
+        let pause = self.parking_time(window, offset, &failed);
+        if pause.is_some()
+            && failed.cause == Cause::Suspect
+            && let Some(followers) = window.trial_records(offset)
+        {
+            tracing::debug!(topic = self.topic, group = self.group, %offset, "trying the records behind a waiting one");
+            return Some(self.trial(offset, failed, followers));
+        }
+
         let now = tiebeam_world::now();
-        let failure = match self.parking_time(window, offset, &failed) {
+        let failure = match pause {
             Some(pause) => window.park(offset, now, pause),
             None if failed.cause == Cause::Record => Failure::Exhausted,
             None => window.fail(offset, now, &self.options.retries),
         };
 
-        let Failed { origin, delivery, error, .. } = failed;
+        let Failed { origin, delivery, error, .. } = &failed;
         tracing::info!(
             topic = origin, group = self.group, partition = delivery.partition, offset = %delivery.offset,
             attempt = delivery.attempt, error, ?failure, "record was not handled"
@@ -139,12 +162,16 @@ impl Context {
         }
         let context = Arc::clone(self);
         let publish_letter = async move {
-            context.letters.publish(&origin, &delivery, &error).await;
-            context.letters.mark_topic().await;
-            context.counters.dead_letters.fetch_add(1, Ordering::Relaxed);
+            context.publish_letter(&failed).await;
             (offset, Outcome::Handled(Handled { followers: 0, has_reached_target: false }))
         };
         Some(publish_letter.boxed())
+    }
+
+    pub(super) async fn publish_letter(&self, failed: &Failed) {
+        self.letters.publish(&failed.origin, &failed.delivery, &failed.error).await;
+        self.letters.mark_topic().await;
+        self.counters.dead_letters.fetch_add(1, Ordering::Relaxed);
     }
 
     /// Returns a pause if an outage may explain the failure, so that it must use up no attempt.
@@ -160,8 +187,8 @@ impl Context {
         let may_be_good = match failed.cause {
             Cause::Record | Cause::Panic => return None,
             Cause::Target => true,
-            Cause::Unknown if evidence == Evidence::Strong => return None,
-            Cause::Unknown => evidence == Evidence::None,
+            Cause::Suspect | Cause::Unknown if evidence == Evidence::Strong => return None,
+            Cause::Suspect | Cause::Unknown => evidence == Evidence::None,
         };
         let is_last = failed.delivery.attempt as usize > self.options.retries.len();
         (verdict.is_in_outage || is_last && may_be_good).then_some(pause)

@@ -35,6 +35,13 @@ pub trait Coordinator: Send + Sync + 'static {
     ) -> BoxFuture<'a, Result<GroupUse, JoinError>> {
         Box::pin(async { Ok(GroupUse::Paused) })
     }
+
+    /// Returns whether a group has members of [`Coordinator::announce`]. Default: it has none.
+    #[doc(hidden)]
+    fn has_announced_members<'a>(&'a self, topic: &'a str, group: &'a str) -> BoxFuture<'a, Result<bool, JoinError>> {
+        let _ = (topic, group);
+        Box::pin(async { Ok(false) })
+    }
 }
 
 /// A member of a group that joined through another protocol.

@@ -8,7 +8,9 @@ use crate::partition::DONE_RANGES_MAX;
 
 /// The number of separate ranges of done records at which no newer records are read. The rest of the partition's limit
 /// is left for the records that are read already.
-const RANGES_MAX: usize = DONE_RANGES_MAX / 2;
+const RANGES_MAX: usize = 100_000;
+
+const _: () = assert!(2 * RANGES_MAX <= DONE_RANGES_MAX);
 
 /// The progress of a worker. Offsets without a record count as done.
 #[derive(Debug)]

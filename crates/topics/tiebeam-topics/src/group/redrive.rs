@@ -5,7 +5,7 @@
 //! | Consumer | Is moved by | Means |
 //! |---|---|---|
 //! | `TOPIC:GROUP:redrive` | [`Topics::redrive`], to the end | the letters before it are to be handled again |
-//! | `TOPIC:GROUP:redriven` | the member that has partition 0 of the topic | the letters before it are done |
+//! | `TOPIC:GROUP:redriven` | the member that has partition 0 of the topic, or a discard | the letters before it are done |
 //!
 //! A record that fails again gets a new letter behind the first offset, so it waits for the next request.
 //! A reader that is no group has `*` in place of the topic, and moves the second offset by [`DeadLetters::finish`].
@@ -78,20 +78,38 @@ impl Topics {
         group: &'a str,
         dead_letters: Option<&'a str>,
     ) -> BoxFuture<'a, Result<u64, GroupError>> {
-        Box::pin(async move {
-            match self.group(topic, group).await {
-                Err(error @ GroupError::NotFound { .. }) if dead_letters.is_none() => {
-                    let letters = self.dead_letters(topic, group);
-                    return if letters.is_reader_registered().await? { letters.redrive().await } else { Err(error) };
-                }
-                found => found?,
-            };
-            let name = dead_letters.map_or_else(|| dead_letter_topic(topic, group), str::to_owned);
-            if dead_letters.is_some() {
-                self.find_latest(&name).await?;
+        Box::pin(async move { self.letters_of_group(topic, group, dead_letters).await?.redrive().await })
+    }
+
+    /// Gives up the present dead letters of a group, so that no redrive sends them and no check reports them. Returns
+    /// their number. They stay in their topic until its retention deletes them. The arguments are those of
+    /// [`Topics::redrive`].
+    ///
+    /// # Errors
+    /// [`GroupError`]. Some letters may be discarded then; calling this again discards the rest.
+    pub fn discard_dead_letters<'a>(
+        &'a self,
+        topic: &'a str,
+        group: &'a str,
+        dead_letters: Option<&'a str>,
+    ) -> BoxFuture<'a, Result<u64, GroupError>> {
+        Box::pin(async move { self.letters_of_group(topic, group, dead_letters).await?.discard().await })
+    }
+
+    async fn letters_of_group(&self, topic: &str, group: &str, name: Option<&str>) -> Result<DeadLetters, GroupError> {
+        match self.group(topic, group).await {
+            Err(error @ GroupError::NotFound { .. }) if name.is_none() => {
+                let letters = self.dead_letters(topic, group);
+                return if letters.is_reader_registered().await? { Ok(letters) } else { Err(error) };
             }
-            self.dead_letters(&name, group).of_source(topic).redrive().await
-        })
+            found => found?,
+        };
+
+        if let Some(name) = name {
+            self.find_latest(name).await?;
+        }
+        let name = name.map_or_else(|| dead_letter_topic(topic, group), str::to_owned);
+        Ok(self.dead_letters(&name, group).of_source(topic))
     }
 }
 
@@ -102,8 +120,11 @@ impl DeadLetters {
     /// [`GroupError`].
     pub fn count(&self) -> BoxFuture<'_, Result<u64, GroupError>> {
         Box::pin(async move {
-            let partitions = self.partitions(self.topics.find(&self.name).await).await?;
-            Ok(partitions.iter().map(|partition| self.count_in(partition)).sum())
+            let mut count = 0;
+            for partition in self.partitions(self.topics.find(&self.name).await).await? {
+                count += self.count_in(&partition).await;
+            }
+            Ok(count)
         })
     }
 
@@ -116,9 +137,24 @@ impl DeadLetters {
             let mut waiting = 0;
             for partition in self.partitions(self.topics.find_latest(&self.name).await).await? {
                 self.set_offset(&partition, self.consumer(&self.source, REQUESTED), partition.extent.end).await?;
-                waiting += self.count_in(&partition);
+                waiting += self.count_in(&partition).await;
             }
             Ok(waiting)
+        })
+    }
+
+    /// Marks all present letters as done, also those of an unfinished redrive. Returns their [count](Self::count).
+    ///
+    /// # Errors
+    /// [`GroupError`]. Some letters may be discarded then; calling this again discards the rest.
+    pub fn discard(&self) -> BoxFuture<'_, Result<u64, GroupError>> {
+        Box::pin(async move {
+            let mut discarded = 0;
+            for partition in self.partitions(self.topics.find_latest(&self.name).await).await? {
+                discarded += self.count_in(&partition).await;
+                self.set_offset(&partition, self.done_consumer(), partition.extent.end).await?;
+            }
+            Ok(discarded)
         })
     }
 
@@ -263,8 +299,9 @@ impl DeadLetters {
         Ok(partitions)
     }
 
-    fn count_in(&self, partition: &LetterPartition) -> u64 {
-        partition.extent.end.since(self.progress(partition, &self.source).start)
+    async fn count_in(&self, partition: &LetterPartition) -> u64 {
+        let meta = &partition.topic.partitions[partition.number as usize];
+        self.topics.lags(meta, &partition.extent).await.of(&self.done_consumer())
     }
 
     /// Returns the range from the first letter that isn't done to the end of the request.

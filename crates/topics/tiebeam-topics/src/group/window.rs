@@ -32,6 +32,16 @@ const UNPARKED_PER_SUCCESS: usize = 2;
 /// The shortest pause before a retry for which records are deferred. Reading them twice costs more than a shorter one.
 const DEFERRING_PAUSE_MIN: Duration = Duration::from_secs(1);
 
+/// How often a record is parked before its first [trial](super::trial), and between two of them.
+const PARKS_BEFORE_TRIAL: u32 = 5;
+const PARKS_BETWEEN_TRIALS: u32 = 12;
+
+/// The most records that follow the waiting one in a trial. A handler may leave most of them out.
+const TRIAL_RECORDS_MAX: usize = 100;
+
+/// The most bytes of these records. They are never deferred, so they must leave room for other keys.
+const TRIAL_BYTES_MAX: usize = BYTES_MAX / 4;
+
 /// The unfinished records that are in memory.
 #[derive(Debug)]
 pub(super) struct Window {
@@ -86,7 +96,8 @@ struct Unfinished {
     first_failure: Option<FailureNumber>,
     /// Its first failure that closely followed a success, after a later record had overtaken it.
     isolated_failure: Option<FailureNumber>,
-    was_parked: bool,
+    /// How often it was parked.
+    parks: u32,
 }
 
 /// The evidence that a record is the cause of its failures.
@@ -156,9 +167,10 @@ impl Window {
 
         let records = self.unfinished.len();
         for waiting in std::mem::take(&mut self.blocking) {
+            let kept = 1 + self.trial_followers(waiting).len();
             let Some(queue) = self.by_key.get_mut(&self.unfinished[&waiting].record.key) else { continue };
-            queue.deferred_from = Some(waiting.advance(1));
-            for offset in queue.held.split_off(1) {
+            queue.deferred_from = Some(queue.held[kept - 1].advance(1));
+            for offset in queue.held.split_off(kept) {
                 self.bytes -= self.unfinished.remove(&offset).map_or(0, |deferred| size(&deferred.record));
             }
         }
@@ -195,7 +207,7 @@ impl Window {
             attempts: 0,
             first_failure: None,
             isolated_failure: None,
-            was_parked: false,
+            parks: 0,
         };
         self.unfinished.insert(offset, unfinished);
     }
@@ -277,7 +289,7 @@ impl Window {
             return Vec::new();
         }
         let followers =
-            self.unfinished.values().skip(1).take(count).take_while(|next| next.attempts == 0 && !next.was_parked);
+            self.unfinished.values().skip(1).take(count).take_while(|next| next.attempts == 0 && next.parks == 0);
         let followers: Vec<_> = followers.map(|next| next.record.clone()).collect();
         self.followers = followers.iter().map(|follower| follower.offset).collect();
         followers
@@ -309,13 +321,42 @@ impl Window {
         let record = self.in_progress(offset);
         record.attempts -= 1;
         record.is_running = false;
-        record.was_parked = true;
+        record.parks = record.parks.saturating_add(1);
         self.blocking.insert(offset);
         self.parked.push_back(offset);
         self.unpark_at = now + pause;
         self.unpark_pause = pause;
         self.failed_probes = self.failed_probes.wrapping_add(1);
         Failure::Parked
+    }
+
+    /// Returns the records to try behind the one at `offset`, if that is due for a trial in place of being parked.
+    pub(super) fn trial_records(&self, offset: Offset) -> Option<Vec<Record>> {
+        let is_due = self.unfinished.get(&offset)?.parks % PARKS_BETWEEN_TRIALS == PARKS_BEFORE_TRIAL;
+        // A record that is ready can show as much, and its success costs no dead letter.
+        if !is_due || !self.ready.is_empty() {
+            return None;
+        }
+        let followers: Vec<Record> = self.trial_followers(offset).into_iter().cloned().collect();
+        (!followers.is_empty()).then_some(followers)
+    }
+
+    /// Returns the next records with the key of the one at `offset`. Only the window's first record has trials.
+    fn trial_followers(&self, offset: Offset) -> Vec<&Record> {
+        let first = self.unfinished.first_key_value().filter(|(first, _)| **first == offset);
+        let Some(queue) = first.and_then(|(_, first)| self.by_key.get(&first.record.key)) else { return Vec::new() };
+
+        let mut followers = Vec::new();
+        let mut bytes = 0;
+        for follower in queue.held.iter().skip(1).take(TRIAL_RECORDS_MAX) {
+            let record = &self.unfinished[follower].record;
+            bytes += size(record);
+            if bytes > TRIAL_BYTES_MAX {
+                break;
+            }
+            followers.push(record);
+        }
+        followers
     }
 
     /// Notes that the target has taken the record at `offset`.
@@ -350,7 +391,7 @@ impl Window {
     pub(super) fn suspicion(&self, offset: Offset) -> Suspicion {
         if offset < self.last_success {
             Suspicion::Overtaken
-        } else if self.unfinished.get(&offset).is_some_and(|record| record.was_parked) {
+        } else if self.unfinished.get(&offset).is_some_and(|record| record.parks > 0) {
             Suspicion::Parked
         } else {
             Suspicion::None
@@ -533,6 +574,20 @@ mod tests {
             assert!(window.unfinished.len() <= RECORDS_MAX);
         }
         assert!(handled.into_iter().eq((0..behind).chain([behind + 1])));
+    }
+
+    #[test]
+    fn trials_are_rare_and_get_records_of_the_key_although_it_is_deferred() {
+        let records: Vec<_> = (0..2 * RECORDS_MAX as u64).map(|offset| record(offset, "a")).collect();
+        let mut window = Window::new(at(0), Batching::Single);
+        let mut trials = Vec::new();
+        for now in 0..20 {
+            read(&mut window, &records);
+            assert_eq!(next(&mut window, now), Some((0, 1)));
+            trials.extend(window.trial_records(at(0)).map(|followers| (now, followers[0].offset, followers.len())));
+            window.park(at(0), second(now), RETRIES[0]);
+        }
+        assert_eq!(trials, [(5, at(1), TRIAL_RECORDS_MAX), (17, at(1), TRIAL_RECORDS_MAX)]);
     }
 
     #[test]

@@ -114,6 +114,7 @@ impl Queues {
                 QueueReply::Done
             }
             (Change::Redrive, Some(queue)) => QueueReply::Redriven(queue.redrive(kept)),
+            (Change::Discard, Some(queue)) => QueueReply::Discarded(queue.discard(kept)),
         }
     }
 

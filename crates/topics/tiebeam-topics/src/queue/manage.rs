@@ -6,6 +6,7 @@
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use tiebeam_wire::ClusterVersion;
 
 use super::Queue;
 use super::error::QueueError;
@@ -112,20 +113,36 @@ impl Queue {
     /// # Errors
     /// [`QueueError`].
     pub fn redrive(&self) -> BoxFuture<'_, Result<u64, QueueError>> {
+        Box::pin(self.change_letters(Change::Redrive))
+    }
+
+    /// Gives up the queue's present dead letters, also those of a redrive that no worker has taken yet. Returns their
+    /// number. They stay in their topic until its retention deletes them.
+    ///
+    /// # Errors
+    /// [`QueueError`].
+    pub fn discard_dead_letters(&self) -> BoxFuture<'_, Result<u64, QueueError>> {
         Box::pin(async move {
-            self.check().await?;
-            let definition = self.definition().await?;
-            let mut count = 0;
-            for source in self.latest_sources().await?.iter().filter(|source| source.has_letters()) {
-                // The dead-letter topic may have been deleted and created again.
-                self.adopt(source, definition, GroupStart::Beginning).await?;
-                match self.propose(source, Change::Redrive).await? {
-                    QueueReply::Redriven(letters) => count += letters,
-                    other => return Err(self.unexpected(source, &other)),
-                }
-            }
-            Ok(count)
+            self.require(ClusterVersion::V5, "discarding the dead letters of a queue").await?;
+            self.change_letters(Change::Discard).await
         })
+    }
+
+    /// Proposes `change` to each partition of the dead letters, and returns the number of letters that it has affected.
+    async fn change_letters(&self, change: Change) -> Result<u64, QueueError> {
+        self.check().await?;
+        let definition = self.definition().await?;
+
+        let mut count = 0;
+        for source in self.latest_sources().await?.iter().filter(|source| source.has_letters()) {
+            // The dead-letter topic may have been deleted and created again.
+            self.adopt(source, definition, GroupStart::Beginning).await?;
+            match self.propose(source, change.clone()).await? {
+                QueueReply::Redriven(letters) | QueueReply::Discarded(letters) => count += letters,
+                other => return Err(self.unexpected(source, &other)),
+            }
+        }
+        Ok(count)
     }
 
     /// Gives the queue to a partition that was added after it.

@@ -95,3 +95,16 @@ async fn records_after_a_recovery_are_new_to_the_sink() {
     assert_ne!(incarnations[0], incarnations[1]);
     node.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn discarded_letters_are_neither_counted_nor_sent_again() {
+    let (_, node, _dir) = start().await;
+    node.handle().topics().publish("orders", "poison").await.unwrap();
+    expect(&node, "POST /api/bridges", &spec("orders", "tiebeam/secrets/a"), 200, "").await;
+    until_status(&node, |of| of["dead_letters"] == 1).await;
+
+    expect(&node, "POST /api/bridges/out/discard", "", 200, r#"{"records":1}"#).await;
+    until_status(&node, |of| of["dead_letters"] == 0).await;
+    expect(&node, "POST /api/bridges/out/redrive", "", 200, r#"{"records":0}"#).await;
+    node.stop().await;
+}

@@ -58,6 +58,8 @@ pub(crate) enum Change {
     Suspend,
     /// As [`Change::Adopt`] in a dead-letter partition, but a new queue keeps the letters of the one that it replaces.
     Inherit { definition: Definition, at_end: bool },
+    /// Gives up the letters in a dead-letter partition that no worker has taken. Answered by [`QueueReply::Discarded`].
+    Discard,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -82,6 +84,8 @@ pub(crate) enum QueueReply {
     Dead(Vec<(Taken, String)>),
     /// Has the number of letters that weren't jobs before.
     Redriven(u64),
+    /// Has the number of letters that were given up.
+    Discarded(u64),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -103,6 +107,7 @@ impl QueueCommand {
     /// Returns the first cluster version whose logs may have this command.
     pub(crate) fn version(&self) -> ClusterVersion {
         match &self.change {
+            Change::Discard => ClusterVersion::V5,
             Change::TakePastDelayed { .. }
             | Change::Suspend
             | Change::Inherit { .. }

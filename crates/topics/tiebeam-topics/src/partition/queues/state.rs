@@ -310,6 +310,15 @@ impl QueueState {
         kept.end.since(std::mem::replace(redriven, kept.end).max(kept.start))
     }
 
+    /// Passes all `kept` letters that were never delivered again, and returns their number.
+    pub(super) fn discard(&mut self, kept: &Range<Offset>) -> u64 {
+        let Some(redriven) = &mut self.redriven else { return 0 };
+        let discarded = kept.end.since(self.next.max(kept.start));
+        *redriven = kept.end;
+        self.next = kept.end;
+        discarded
+    }
+
     pub(super) fn summary(&self, now_ms: i64, kept: &Range<Offset>) -> Summary {
         let untaken = self.untaken(kept);
         let mut counts = JobCounts {

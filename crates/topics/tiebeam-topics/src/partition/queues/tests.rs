@@ -430,3 +430,11 @@ proptest! {
         queue.partition.check();
     }
 }
+
+/// Sent between nodes and stored in logs: a change of the format needs a new version.
+#[test]
+fn discard_is_golden_and_needs_cluster_version_5() {
+    let command = QueueCommand { queue: "q".to_owned(), now_ms: 0, change: Change::Discard };
+    assert_eq!((&command.encode()[..], command.version()), (&b"\x0b\x01q\x00\x0e"[..], ClusterVersion::V5));
+    assert_eq!(encode(&QueueReply::Discarded(3))[..], [1, 9, 3]);
+}
