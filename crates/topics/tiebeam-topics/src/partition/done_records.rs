@@ -162,7 +162,7 @@ mod tests {
         assert_eq!(DoneQuery::Ranges { consumer: "c".to_owned() }.encode(), b"\x07\x00\x01c");
         assert_eq!(partition.query(b"\x07\x00\x01c")[..], *b"\x01\x01\x03\x05");
         assert_eq!(DoneQuery::Lags.encode(), b"\x07\x01");
-        assert_eq!(partition.query(b"\x07\x01")[..], *b"\x01\x01\x01c\xe4\x07");
+        assert_eq!(partition.query(b"\x07\x01")[..], *b"\x01\x01\x01c\xfb\xe4\x03");
         assert!(partition.snapshot().starts_with(b"\x0b\x02\0\0\0\x01\x01\x06\0\0\0\x01\x01c\x01\x03\x05\x02"));
     }
 
