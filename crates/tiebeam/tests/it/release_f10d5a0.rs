@@ -6,16 +6,27 @@
 use crate::released_programs::{changed, count_unchanged};
 
 changed! {
+    counter "../../../../testbed/releases/f10d5a0/programs/01_counter.rs"
+    names "../../../../testbed/releases/f10d5a0/programs/02_names.rs"
     links_and_exits "../../../../testbed/releases/f10d5a0/programs/03_links_and_exits.rs"
     monitors "../../../../testbed/releases/f10d5a0/programs/04_monitors.rs"
+    supervisor "../../../../testbed/releases/f10d5a0/programs/05_supervisor.rs"
+    dynamic_supervisor "../../../../testbed/releases/f10d5a0/programs/06_dynamic_supervisor.rs"
+    deferred_reply "../../../../testbed/releases/f10d5a0/programs/07_deferred_reply.rs"
     timers "../../../../testbed/releases/f10d5a0/programs/08_timers.rs"
+    bounded_mailbox "../../../../testbed/releases/f10d5a0/programs/09_bounded_mailbox.rs"
+    tasks "../../../../testbed/releases/f10d5a0/programs/10_tasks.rs"
     protocol "../../../../testbed/releases/f10d5a0/programs/11_protocol.rs"
+    state_machine "../../../../testbed/releases/f10d5a0/programs/12_state_machine.rs"
     task_supervisor "../../../../testbed/releases/f10d5a0/programs/13_task_supervisor.rs"
     agent "../../../../testbed/releases/f10d5a0/programs/14_agent.rs"
     event_manager "../../../../testbed/releases/f10d5a0/programs/15_event_manager.rs"
     registry "../../../../testbed/releases/f10d5a0/programs/16_registry.rs"
+    overflow "../../../../testbed/releases/f10d5a0/programs/17_overflow.rs"
+    inspect "../../../../testbed/releases/f10d5a0/programs/18_inspect.rs"
     aliases "../../../../testbed/releases/f10d5a0/programs/19_aliases.rs"
     code_change "../../../../testbed/releases/f10d5a0/programs/20_code_change.rs"
+    partition_supervisor "../../../../testbed/releases/f10d5a0/programs/21_partition_supervisor.rs"
     guard "../../../../testbed/releases/f10d5a0/programs/22_guard.rs"
     pool "../../../../testbed/releases/f10d5a0/programs/23_pool.rs"
     #[cfg(feature = "node")] cluster "../../../../testbed/releases/f10d5a0/programs/24_cluster.rs"
@@ -33,6 +44,22 @@ changed! {
 #[rustfmt::skip]
 #[path = "../../../../testbed/releases/f10d5a0/programs/crash_recovery.rs"]
 mod crash_recovery;
+
+// It takes arguments and keeps a directory, so it is only compiled.
+#[cfg(feature = "node")]
+#[allow(dead_code, deprecated, reason = "it isn't run, and a released name may have become an alias")]
+#[allow(clippy::all, clippy::pedantic, reason = "it was written under other lints")]
+#[rustfmt::skip]
+#[path = "../../../../testbed/releases/f10d5a0/programs/durable_cart.rs"]
+mod durable_cart;
+
+// It needs a cluster and serves until Ctrl-C, so it is only compiled.
+#[cfg(feature = "node")]
+#[allow(dead_code, deprecated, reason = "it isn't run, and a released name may have become an alias")]
+#[allow(clippy::all, clippy::pedantic, reason = "it was written under other lints")]
+#[rustfmt::skip]
+#[path = "../../../../testbed/releases/f10d5a0/programs/getting_started.rs"]
+mod getting_started;
 
 // It keeps all cores busy, so it is only compiled, as today's example is.
 #[allow(dead_code, deprecated, reason = "it isn't run, and a released name may have become an alias")]
@@ -58,7 +85,7 @@ mod public_names;
 /// Fails if somebody changes an example to fit a changed library, and older programs no longer compile.
 #[test]
 fn other_programs_are_examples_that_have_not_changed() {
-    let changed = [CHANGED, &["crash_recovery.rs", "pipeline.rs"]].concat();
+    let changed = [CHANGED, &["crash_recovery.rs", "durable_cart.rs", "getting_started.rs", "pipeline.rs"]].concat();
     assert_eq!(count_unchanged("f10d5a0", &changed) + changed.len(), 35);
 }
 
