@@ -36,7 +36,7 @@ impl Operator {
         Ok(match link.reader() {
             Reader::Group => {
                 let topic = format!("{}.{}.dead-letter", link.source(), link.name());
-                self.topics().dead_letters(&topic, &link.name()).count().await?
+                self.topics().dead_letters(&topic, &link.name()).of_source(&link.source()).count().await?
             }
             Reader::Queue => self.queue(link).status().await?.counts.dead_letters,
             Reader::Route => self.admin.send(GetRoute::new(link.name())).await?.dead_letters.unwrap_or(0),
