@@ -10,10 +10,29 @@ use super::link::{Link, Reader};
 use super::operator::Operator;
 use super::tasks::Input;
 use super::workflows::signalled_id;
-use crate::node_context::random_in;
 
 /// More instances than a run has.
 const LIST_LIMIT: u32 = 1_000;
+
+/// The operator's answer to a failed instance.
+enum Remedy {
+    Replace,
+    Retry,
+    Redrive,
+}
+
+impl Remedy {
+    /// An item always gets the same remedy, so that one that works can't cover up one that doesn't.
+    const fn of(input: &Input) -> Self {
+        match input.item.number % 3 {
+            _ if input.is_malformed => Self::Replace,
+            // A replacement wouldn't get the signal that a consumer has sent.
+            0 if matches!(input.link.reader(), Reader::Route) => Self::Replace,
+            2 => Self::Redrive,
+            _ => Self::Retry,
+        }
+    }
+}
 
 impl Operator {
     /// Sends a link's dead letters again, but only if the cluster shows any.
@@ -52,17 +71,19 @@ impl Operator {
             let details = workflows.details(id).await?.with_context(|| format!("{id} has vanished"))?;
             let input: Input = serde_json::from_slice(&details.input)?;
 
-            // A replacement wouldn't get the signal that a consumer has sent.
-            let is_replaced = input.is_malformed || (link.reader() == Reader::Route && random_in(0..3) == 0);
-            if is_replaced {
-                self.client.note(input.item, &format!("replaces {id}"));
-                workflows.replace(id, &replacement(input)?).await?;
-            } else if random_in(0..2) == 0 {
-                self.client.note(input.item, &format!("retries {id}"));
-                workflows.retry(id).await?;
-            } else {
-                self.client.note(input.item, &format!("redrives {id}"));
-                workflows.redrive(id, &tiebeam_world::random().to_string()).await?;
+            match Remedy::of(&input) {
+                Remedy::Replace => {
+                    self.client.note(input.item, &format!("replaces {id}"));
+                    workflows.replace(id, &replacement(input)?).await?;
+                }
+                Remedy::Retry => {
+                    self.client.note(input.item, &format!("retries {id}"));
+                    workflows.retry(id).await?;
+                }
+                Remedy::Redrive => {
+                    self.client.note(input.item, &format!("redrives {id}"));
+                    workflows.redrive(id, &tiebeam_world::random().to_string()).await?;
+                }
             }
         }
         Ok(())
