@@ -158,5 +158,6 @@ async fn required(source: &dyn SettingSource, path: &str) -> Result<Value, Graph
 async fn text(source: &dyn SettingSource, path: Option<&str>) -> Result<Option<String>, GraphError> {
     let Some(path) = path else { return Ok(None) };
     let value = required(source, path).await?;
-    Ok(Some(Secret::from_setting(&value).trimmed().to_owned()))
+    let secret = Secret::from_setting(path, &value).map_err(|error| GraphError::Invalid(error.to_string()))?;
+    Ok(Some(secret.trimmed().to_owned()))
 }

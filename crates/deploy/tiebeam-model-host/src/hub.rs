@@ -174,6 +174,7 @@ impl Hub {
         let failed = |error: &dyn std::error::Error| HubError::Permanent(describe(error));
         let token = match self.settings.secret(TOKEN_SETTING).await {
             Ok(token) => Some(token),
+            Err(SettingsError::MissingSecret(missing)) if missing.is_empty() => return Err(failed(&missing)),
             Err(SettingsError::MissingSecret(_)) => None,
             Err(error) => {
                 return Err(HubError::transient(format!("{TOKEN_SETTING} can't be read: {}", error_chain(&error))));

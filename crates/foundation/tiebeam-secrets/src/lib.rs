@@ -1,6 +1,6 @@
 //! Reads secrets from the values of settings, and masks them in texts.
 //!
-//! - A [`Secret`] is the same whichever editor or shell has saved it.
+//! - A [`Secret`] is the same whichever editor or shell has saved it, and is never empty.
 //! - A [`Redactor`] masks secrets in what another program has written.
 //! - [`KnownSecrets`] remembers what to mask in the reports and the log of this process.
 //! - No error and no `Debug` output of this crate shows a secret.

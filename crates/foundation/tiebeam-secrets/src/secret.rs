@@ -15,32 +15,59 @@ pub struct Secret {
     cleaned: String,
 }
 
-/// The setting that should hold a secret doesn't exist.
+/// The setting that should hold a secret doesn't exist, or is empty.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("there is no setting {path}; hint: tiebeam config set {path} VALUE")]
 pub struct MissingSecret {
     path: String,
+    is_empty: bool,
 }
 
 impl MissingSecret {
     /// Describes that there is no setting at `path`.
     #[must_use]
     pub fn new(path: &str) -> Self {
-        Self { path: path.to_owned() }
+        Self { path: path.to_owned(), is_empty: false }
+    }
+
+    /// Returns whether the setting exists, and is empty. That is a mistake even if the secret is optional.
+    #[must_use]
+    pub const fn is_empty(&self) -> bool {
+        self.is_empty
+    }
+}
+
+impl fmt::Display for MissingSecret {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let path = &self.path;
+        if self.is_empty {
+            write!(f, "secret {path} is empty")?;
+        } else {
+            write!(f, "there is no setting {path}")?;
+        }
+        write!(f, "; hint: tiebeam config set {path} VALUE")
     }
 }
 
 impl Secret {
-    /// Reads the value of a setting. A value that isn't a string, such as a PIN, stands for its JSON.
+    /// Reads the value of the setting at `path`. A value that isn't a string, such as a PIN, stands for its JSON.
     /// Adds the secret to [`READ_SECRETS`].
-    #[must_use]
-    pub fn from_setting(value: &Value) -> Self {
+    ///
+    /// # Errors
+    /// [`MissingSecret`] for null, and for a text that has only white space. A script that fails to read a secret
+    /// stores such a value.
+    pub fn from_setting(path: &str, value: &Value) -> Result<Self, MissingSecret> {
         let stored = match value {
             Value::String(text) => text.clone(),
+            Value::Null => String::new(),
             other => other.to_string(),
         };
+        let cleaned = clean(&stored);
+        if cleaned.trim().is_empty() {
+            return Err(MissingSecret { path: path.to_owned(), is_empty: true });
+        }
+
         READ_SECRETS.add(&stored);
-        Self { cleaned: clean(&stored), stored }
+        Ok(Self { stored, cleaned })
     }
 
     /// Returns the secret with any blanks around it, which may belong to a password.
@@ -85,7 +112,15 @@ mod tests {
     use super::*;
 
     fn read(saved: impl Into<Value>) -> Secret {
-        Secret::from_setting(&saved.into())
+        Secret::from_setting("bank", &saved.into()).unwrap()
+    }
+
+    #[test]
+    fn empty_secret_is_refused_however_it_was_saved() {
+        for saved in ["".into(), "\n".into(), "\u{feff}\r\n".into(), " \n\t\n".into(), Value::Null] {
+            let error = Secret::from_setting("bank", &saved).unwrap_err();
+            assert_eq!(error.to_string(), "secret bank is empty; hint: tiebeam config set bank VALUE", "{saved:?}");
+        }
     }
 
     #[test]

@@ -137,7 +137,9 @@ fn set(change: Change) -> Result<()> {
         }
 
         if let Some(token) = token {
-            context.token = Some(input::value(&input::text(&token)?).to_owned());
+            let token = input::value(&input::text(&token)?).to_owned();
+            ensure!(!token.is_empty(), "file of --token-file is empty");
+            context.token = Some(token);
         }
         context.token_without_tls |= token_without_tls;
 

@@ -157,7 +157,7 @@ impl Settings {
     pub fn secret<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<Secret, SettingsError>> {
         Box::pin(async move {
             match self.get::<Value>(path).await? {
-                Some(value) => Ok(Secret::from_setting(&value)),
+                Some(value) => Secret::from_setting(path, &value).map_err(SettingsError::MissingSecret),
                 None => Err(SettingsError::MissingSecret(MissingSecret::new(path))),
             }
         })

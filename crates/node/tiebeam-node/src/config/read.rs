@@ -226,6 +226,7 @@ impl Config {
         let cookie = typed("cluster", "cookie");
         let dir = typed("node", "dir");
         trim_values(&mut table);
+        check_secrets(&table)?;
         resolve_addresses(&mut table)?;
 
         let mut config: Self = serde_path_to_error::deserialize(table).map_err(|error| {
@@ -314,6 +315,28 @@ fn trim_values(table: &mut Table) {
     }
     // Applications interpret their own keys.
     table.iter_mut().filter(|(section, _)| *section != "apps").for_each(|(_, section)| trim(section));
+}
+
+/// Refuses a secret that is present and empty, as a template renders one that it lacks. The sections refuse the required
+/// secrets themselves, but can't tell an empty one from an absent one.
+fn check_secrets(table: &Table) -> Result<(), ConfigError> {
+    let find = |key: &str| key.split_once('.').and_then(|(section, name)| table.get(section)?.get(name));
+    let is_empty = |value: &Value| value.as_str() == Some("");
+    // A file that lists all defaults has an empty key, and no backups.
+    let has_backups = find("backup.location").is_some_and(|location| !is_empty(location));
+
+    for key in SECRET_KEYS {
+        let reason = match find(key) {
+            Some(value) if key == "backup.encryption_key" && has_backups && is_empty(value) => {
+                "it is empty; hint: give it a key, or remove it for unencrypted backups"
+            }
+            Some(Value::Array(secrets)) if secrets.iter().any(is_empty) => "one of its secrets is empty",
+            Some(Value::Table(secrets)) if secrets.values().any(is_empty) => "one of its secrets is empty",
+            _ => continue,
+        };
+        return Err(ConfigError::Value { key, value: "(secret)".to_owned(), reason: reason.to_owned() });
+    }
+    Ok(())
 }
 
 /// Resolves names and adds default ports in the addresses on which the node listens.

@@ -106,6 +106,25 @@ fn running_node_can_change_only_secrets_and_revocations() {
     assert!(!can_reload("name = \"test\"", "name = \"other\""));
 }
 
+#[cfg(feature = "node")]
+#[test]
+fn empty_secret_is_refused_in_a_file_and_in_a_variable() {
+    for (lines, key) in [
+        ("[backup]\nlocation = '/backups'\nencryption_key = ''", "backup.encryption_key"),
+        ("[backup]\nlocation = '/backups'\nencryption_key = \"\\n\"", "backup.encryption_key"),
+        ("[backup]\nlocation = '/backups'\nencryption_keys_previous = ['']", "backup.encryption_keys_previous"),
+        ("[kafka]\nusers = { ada = ' ' }", "kafka.users"),
+        ("[access]\ntokens = { ada = '' }", "access.tokens"),
+        ("[otlp_headers]\ntraces = { authorization = '' }", "otlp_headers.traces"),
+    ] {
+        let error = parse(&format!("{VALID}{lines}"), &[]).unwrap_err();
+        assert!(error.contains(key) && error.contains("is empty"), "{lines}: {error}");
+    }
+
+    let error = parse(VALID, &[("TIEBEAM_KAFKA_USERS", "ada=")]).unwrap_err();
+    assert!(error.contains("kafka.users") && error.contains("is empty"), "{error}");
+}
+
 #[test]
 fn unknown_key_names_the_nearest() {
     let error = parse(&VALID.replace("cookie =", "cokie ="), &[]).unwrap_err();

@@ -73,7 +73,7 @@ pub enum SettingsError {
     /// The key store failed.
     #[error(transparent)]
     Table(#[from] TableError),
-    /// The setting that should hold a secret doesn't exist.
+    /// The setting that should hold a secret doesn't exist, or is empty.
     #[doc(hidden)]
     #[error(transparent)]
     MissingSecret(MissingSecret),
