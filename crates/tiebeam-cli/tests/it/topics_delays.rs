@@ -10,7 +10,7 @@ use tiebeam_node::topics::delay::{DELAY_MAX, delay_topic};
 use tiebeam_node::topics::settings::SettingChanges;
 use tiebeam_node::topics::{PublishError, Topics};
 use tiebeam_node::wire::Role;
-use tiebeam_testkit::{Site, lay_out, start_node};
+use tiebeam_testkit::{Site, http_request, lay_out, start_node};
 
 use crate::topics::topic_with;
 use crate::topics_groups::topics_client;
@@ -154,4 +154,54 @@ async fn halted_partition_keeps_only_its_own_delayed_records_waiting() {
     }
     wait_for_metric(&node, r#"tiebeam_topics_delayed_records{topic="orders"} 2"#).await;
     node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn refused_delayed_record_is_a_dead_letter_that_the_hint_of_qa_redrives() {
+    let site = Site::new();
+    let file = site.node(1, Role::Core);
+    let _node = site.start(&file.text());
+    file.run_ok(&["topic", "create", "orders", "--partitions", "2"]);
+    let topics = topics_client(&site, "shop", &file);
+    let limit = |bytes: u32| SettingChanges::new().set("max.message.bytes", bytes);
+
+    let large = Record::new("x".repeat(2_000)).with_header("shop", "paris");
+    let orders = vec![(Some(1), large.clone()), (Some(0), Record::new("small"))];
+    topics.publish_all_delayed("orders", orders, Duration::from_secs(6)).await.unwrap();
+    topics.update("orders").settings(limit(1_000)).await.unwrap();
+
+    let redrive = ["group", "redrive", "orders.tiebeam.delayed.dead-letter", "tiebeam.delayed"];
+    let is_listed = || file.tiebeam(&["qa"]).1.contains(&redrive.join(" "));
+    poll("the letter is a problem", async || is_listed().then_some(())).await;
+    assert_eq!(text(&records(&topics, "orders", 1).await[0].1), "small");
+
+    topics.update("orders").settings(limit(10_000)).await.unwrap();
+    file.run_ok(&redrive);
+    let found = records(&topics, "orders", 2).await;
+    let (_, arrived) = found.iter().find(|(partition, _)| *partition == 1).unwrap();
+    assert_eq!((&arrived.value, arrived.header("shop")), (&large.value, large.header("shop")));
+    poll("the problem ends", async || (!is_listed()).then_some(())).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn delayed_json_is_encoded_if_its_topic_has_begun_to_validate() {
+    let site = Site::new();
+    let file = site.node(1, Role::Core);
+    let _node = site.start(&file.text());
+    file.run_ok(&["topic", "create", "orders", "--partitions", "1"]);
+    let schema = r#"{"schemaType": "JSON", "schema": "{\"type\": \"object\"}"}"#;
+    let answer = http_request(file.http, "POST /schema-registry/subjects/orders-value/versions", "", schema);
+    assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
+
+    let topics = topics_client(&site, "shop", &file);
+    let orders = vec![(None, Record::new("no JSON")), (None, Record::new(r#"{"order":7}"#))];
+    topics.publish_all_delayed("orders", orders, Duration::from_secs(6)).await.unwrap();
+    let validation = SettingChanges::new().set("confluent.value.schema.validation", true);
+    topics.update("orders").settings(validation).await.unwrap();
+
+    let value = records(&topics, "orders", 1).await.remove(0).1.value.unwrap();
+    assert_eq!((value[0], &value[5..]), (0, &br#"{"order":7}"#[..]));
+    let letters = "orders.tiebeam.delayed.dead-letter";
+    poll("the letters have a topic", async || topics.find_latest(letters).await.ok()).await;
+    assert_eq!(text(&records(&topics, letters, 1).await[0].1), "no JSON");
 }

@@ -11,7 +11,10 @@
 //!
 //! A record that leaves a queue and isn't due moves to the longest queue that it has time for. It is deleted from the
 //! old queue after the next one, or its topic, has acknowledged it. A crash in between repeats it and never loses it.
+//!
+//! A record waits on while its topic is full, and becomes a dead letter if its topic refuses the record itself.
 
+mod letters;
 mod release;
 mod schedule;
 
@@ -20,6 +23,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use tiebeam_wire::ClusterVersion;
 
+pub use self::letters::letter_topic;
 use self::schedule::{INTAKE, Schedule};
 pub use self::schedule::{QUEUES, REFUSED_QUEUE};
 use crate::batch::Record;

@@ -16,6 +16,7 @@ use tiebeam_kv::{Keys, OPS_MAX};
 use tiebeam_subsystem::backup::{BackupError, BackupWriter};
 use tiebeam_topics::Offset;
 use tiebeam_topics::catalog::{PartitionMeta, TopicAdmin, TopicEntry, TopicError};
+use tiebeam_topics::delay;
 use tiebeam_topics::group::dead_letter_topic;
 use tiebeam_topics::internal::InternalTopic;
 use tiebeam_topics::kafka::OFFSET_METADATA_PREFIX;
@@ -215,7 +216,11 @@ impl<'a> Export<'a> {
             self.copy_by_levels().boxed().await?;
         }
         self.flow_checkpoints().await?;
-        self.new_letter_topics(&self.levels()).await?;
+
+        let delayed = self.topics.iter().filter_map(|topic| delay::target_of(&topic.meta.name));
+        let letter_topics: Vec<String> = delayed.map(delay::letter_topic).chain(self.levels().into_keys()).collect();
+        self.new_letter_topics(&letter_topics).await?;
+
         run_all(self.topics.iter().map(|topic| self.describe(topic).boxed()).collect(), QUERIES_MAX).await
     }
 

@@ -9,6 +9,7 @@ use tiebeam_resilience::Backoff;
 use tiebeam_world::error_chain;
 
 use super::delay_topic;
+use super::letters::Letters;
 use super::schedule::{INTAKE, REFUSED_QUEUE, Schedule, wait_ms};
 use crate::batch::{Record, RecordBatch};
 use crate::consumer::ProcessError;
@@ -45,7 +46,7 @@ impl Topics {
             let mut failures = 0;
             loop {
                 if is_leader()
-                    && let Err(error) = Queue::new(&topics, &topic, partition).release(&is_leader).await
+                    && let Err(error) = Queue::new(&topics, &topic, partition).run(&is_leader).await
                 {
                     let error = error_chain(&*error);
                     tracing::warn!(topic, queue = partition, error, "delayed records can't be moved, trying again");
@@ -68,13 +69,25 @@ struct Queue {
     /// The topic of this partition.
     name: String,
     partition: u32,
+    letters: Letters,
 }
 
 impl Queue {
     fn new(topics: &Topics, target: &str, partition: u32) -> Self {
         // All nodes use this name, so the producers of a new leader fence those of the previous one.
         let topics = topics.acting_for(Owner::Delays).patient(format!("delays/{partition}"));
-        Self { topics, target: target.to_owned(), name: delay_topic(target), partition }
+        let name = delay_topic(target);
+        let letters = Letters::new(&topics, target, &name);
+        Self { topics, target: target.to_owned(), name, partition, letters }
+    }
+
+    /// Does the work of the queue until another node leads. The first queue also takes the redriven dead letters.
+    async fn run(&self, is_leader: &(impl Fn() -> bool + Sync)) -> Result<(), ProcessError> {
+        tokio::select! {
+            biased;
+            released = self.release(is_leader) => released,
+            never = self.letters.redrive(), if self.partition == INTAKE => match never {},
+        }
     }
 
     /// Moves records until another node leads. The start of the partition is the only stored progress.
@@ -118,7 +131,7 @@ impl Queue {
     }
 
     /// Publishes the records from `start` on: those that are due to their topic, the others to their next queue.
-    async fn forward(&self, leaving: Vec<(Schedule, Record)>, start: Offset, now_ms: i64) -> Result<(), PublishError> {
+    async fn forward(&self, leaving: Vec<(Schedule, Record)>, start: Offset, now_ms: i64) -> Result<(), ProcessError> {
         let mut due = Vec::new();
         let mut later = Vec::new();
         for (mut schedule, record) in leaving.into_iter().filter(|(_, record)| record.offset >= start) {
@@ -132,25 +145,46 @@ impl Queue {
                 Schedule { time_ms: wait_ms(REFUSED_QUEUE), timestamp_ms: record.timestamp_ms, partition };
             later.push((schedule.advance(INTAKE, now_ms), schedule.attach(record)));
         }
-        if later.is_empty() { Ok(()) } else { self.topics.publish_all(&self.name, later).await.map(drop) }
+        if !later.is_empty() {
+            self.topics.publish_all(&self.name, later).await?;
+        }
+        Ok(())
     }
 
-    /// Publishes records to their topic. Returns those that it refuses, which must not hold up the others.
-    async fn deliver(&self, due: Vec<(Option<u32>, Record)>) -> Result<Vec<(Option<u32>, Record)>, PublishError> {
+    /// Publishes records to their topic, or to the dead letters if it refuses them. Returns those that it may take
+    /// later, which must not hold up the others.
+    async fn deliver(&self, due: Vec<(Option<u32>, Record)>) -> Result<Vec<(Option<u32>, Record)>, ProcessError> {
         if due.is_empty() {
             return Ok(due);
         }
 
-        let outcomes = self.topics.publish_each(&self.target, due.clone()).await?;
+        // The topic may have begun to validate while the records waited.
+        let mut offered = Vec::new();
+        let mut encoded = Vec::new();
         let mut refused = Vec::new();
+        for record in due {
+            let mut copy = [record.clone()];
+            match self.topics.encode_json(&self.target, &mut copy).await {
+                Ok(()) => {
+                    offered.push(record);
+                    encoded.extend(copy);
+                }
+                Err(error @ PublishError::Schema { .. }) if !error.is_retryable() => refused.push((record, error)),
+                Err(error) => return Err(error.into()),
+            }
+        }
+
+        let outcomes = self.topics.publish_each(&self.target, encoded).await?;
+        let mut postponed = Vec::new();
         let mut last_error = None;
-        for (record, outcome) in due.into_iter().zip(outcomes) {
+        for (record, outcome) in offered.into_iter().zip(outcomes) {
             match outcome {
                 Ok(_) => {}
+                Err(error) if !error.is_retryable() => refused.push((record, error)),
                 // Another node may lead this queue now.
-                Err(error @ PublishError::Refused { .. }) if error.is_retryable() => return Err(error),
+                Err(error @ PublishError::Refused { .. }) => return Err(error.into()),
                 Err(error) => {
-                    refused.push(record);
+                    postponed.push(record);
                     last_error = Some(error);
                 }
             }
@@ -159,8 +193,9 @@ impl Queue {
         if let Some(error) = last_error {
             let topic = &self.target;
             let error = error_chain(&error);
-            tracing::error!(topic, error, "topic refuses delayed records; they are offered again each minute");
+            tracing::error!(topic, error, "topic takes no delayed records now; they are offered again each minute");
         }
-        Ok(refused)
+        self.letters.store(self.partition, refused).await?;
+        Ok(postponed)
     }
 }

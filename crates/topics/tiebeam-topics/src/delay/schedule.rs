@@ -10,7 +10,7 @@ pub const QUEUES: u32 = 11;
 /// The queue to which publishers write.
 pub(super) const INTAKE: u32 = 0;
 
-/// The queue to which a record returns, from any queue, when its topic has refused it. It waits there for 64 s.
+/// The queue to which a record returns, from any queue, while its topic can't take it. It waits there for 64 s.
 #[doc(hidden)]
 pub const REFUSED_QUEUE: u32 = 4;
 

@@ -5,8 +5,10 @@ use futures::FutureExt;
 use futures::future::OptionFuture;
 use tiebeam_subsystem::backup::{BackupSource, Restore};
 use tiebeam_testkit::until;
+use tiebeam_topics::PublishError;
 use tiebeam_topics::batch::Record;
-use tiebeam_topics::delay::{REFUSED_QUEUE, delay_topic};
+use tiebeam_topics::delay::{REFUSED_QUEUE, delay_topic, letter_topic};
+use tiebeam_topics::settings::SettingChanges;
 
 use super::topics::{at, create, extents, only, records, source};
 use super::{Cores, Hook, Saved, TIMEOUT};
@@ -52,10 +54,14 @@ async fn delayed_record_that_is_refused_during_the_backup_is_in_it() {
     create(handle, "reminders", 1, &[]).await;
     let topics = handle.topics();
 
+    let halt = SettingChanges::new().set("retention.bytes", 1 << 20).set("when.full", "halt");
+    topics.update("reminders").settings(halt).await.unwrap();
+    let fill = async || topics.publish("reminders", vec![b'x'; 100_000]).await;
+    until("the topic halts", async || matches!(fill().await, Err(PublishError::Full { .. }))).await;
+
     let large = Record::new(vec![7; 2_000]);
     topics.publish_delayed("reminders", "holds the backup", Duration::from_secs(60)).await.unwrap();
     topics.publish_delayed("reminders", large.clone(), Duration::from_secs(6)).await.unwrap();
-    topics.update("reminders").set("max.message.bytes", 1_000).await.unwrap();
     until("no record waits", async || waiting(handle).await[0] == 0).await;
 
     let hook = at_first_records(handle, |handle| async move {
@@ -68,6 +74,33 @@ async fn delayed_record_that_is_refused_during_the_backup_is_in_it() {
     saved.restore(&source, only("reminders", "copy")).await.unwrap();
     let restored = records(handle, &delay_topic("copy")).await;
     assert!(restored.iter().any(|(queue, record)| *queue == REFUSED_QUEUE && record.value == large.value));
+    cluster.stop().await;
+}
+
+/// The dead-letter topic doesn't exist when the backup lists the topics.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn delayed_record_that_becomes_the_first_dead_letter_during_the_backup_is_in_it() {
+    let cluster = Cores::start(1, &[]).await;
+    let handle = cluster.handle();
+    let source = source(cluster.handle());
+    create(handle, "reminders", 1, &[]).await;
+    let topics = handle.topics();
+
+    let large = Record::new(vec![7; 2_000]);
+    topics.publish_delayed("reminders", "holds the backup", Duration::from_hours(1)).await.unwrap();
+    topics.publish_delayed("reminders", large.clone(), Duration::from_secs(6)).await.unwrap();
+    topics.update("reminders").set("max.message.bytes", 1_000).await.unwrap();
+    until("no record waits", async || waiting(handle).await[0] == 0).await;
+
+    let hook = at_first_records(handle, |handle| async move {
+        while handle.topics().dead_letters(&letter_topic("reminders"), "any").count().await.unwrap() == 0 {
+            tiebeam_world::sleep(Duration::from_millis(100)).await;
+        }
+    });
+    let saved = Saved { hook: Some(hook), ..Saved::default() }.export(&source).await;
+
+    saved.restore(&source, only(&letter_topic("reminders"), "copy")).await.unwrap();
+    assert_eq!(records(handle, "copy").await[0].1.value, large.value);
     cluster.stop().await;
 }
 

@@ -59,13 +59,13 @@ impl Export<'_> {
         Ok(())
     }
 
-    /// Writes the topics among `levels` that flows have created for their first dead letters during the backup.
-    pub(super) async fn new_letter_topics(&self, levels: &BTreeMap<String, usize>) -> Result<(), BackupError> {
-        if levels.is_empty() {
+    /// Writes the topics among `names` that were created for their first dead letters during the backup.
+    pub(super) async fn new_letter_topics(&self, names: &[String]) -> Result<(), BackupError> {
+        if names.is_empty() {
             return Ok(());
         }
         let mut later = Export::new(self.node, self.to).await?;
-        later.topics.retain(|topic| levels.contains_key(&topic.meta.name));
+        later.topics.retain(|topic| names.contains(&topic.meta.name));
         later.topics.retain(|topic| self.topics.iter().all(|known| known.meta.name != topic.meta.name));
         for topic in &later.topics {
             for number in 0..topic.meta.partitions.len() {
