@@ -10,7 +10,7 @@ use tiebeam_api::route::RouteStart;
 use tiebeam_bridge::{dead_letter_topic, ensure_position, group, is_internal};
 use tiebeam_declared::{Attempts, Entry, Store, Write};
 use tiebeam_kv::{Compare, Keys, Op, Revision};
-use tiebeam_topic_host::{read_problem, topic_problem};
+use tiebeam_topic_host::{DroppedBacklog, read_problem, topic_problem};
 use tiebeam_topics::catalog::TopicError;
 use tiebeam_topics::internal::check_writable;
 use tiebeam_topics::{GroupError, ReadError, Start};
@@ -137,13 +137,18 @@ impl Bridges {
     }
 
     /// The declaration goes last, so that a deletion which was interrupted leaves a paused bridge, and can be repeated.
-    pub(crate) async fn delete(&self, name: &str, by: &str) -> Result<(), Problem> {
+    /// Returns a warning if records still waited for the bridge.
+    pub(crate) async fn delete(&self, name: &str, by: &str) -> Result<Option<String>, Problem> {
         let mut attempts = Attempts::new(&BRIDGES, name);
+        let mut warning = None;
         loop {
             let entry = self.store().read(name).await?;
             self.pause(name, by).await?;
             let source = entry.require::<StoredBridge>().ok().map(|bridge| bridge.spec.from);
-            self.remove_offsets(name, source.as_ref()).await.map_err(|error| {
+            let mut backlog = DroppedBacklog::default();
+            let removed = self.remove_offsets(name, source.as_ref(), &mut backlog).await;
+            warning = warning.or(backlog.report(&self.0.context.events, &format!("bridge {name} was deleted")).await);
+            removed.map_err(|error| {
                 let reason = format!("its position remains: {}; hint: try again", error_chain(&error));
                 Problem::unavailable(format!("bridge {name} is paused, but {reason}"))
             })?;
@@ -151,7 +156,7 @@ impl Bridges {
             let state = Keys::Prefix(format!("{STATE_PREFIX}{name}/"));
             let write = Write::delete(&entry).with_ops(vec![Op::Delete(state)]);
             if self.commit(name, None, write).await?.is_some() {
-                return Ok(());
+                return Ok(warning);
             }
             attempts.back_off().await?;
         }
@@ -192,7 +197,7 @@ impl Bridges {
         let Some(topic) = stored::topic(&spec.from) else { return Ok(()) };
 
         // An earlier attempt may have left offsets behind.
-        self.remove_offsets(&spec.name, Some(&spec.from)).await.map_err(|error| not_stored(error_chain(&error)))?;
+        self.delete_group(&spec.name, topic).await.map_err(|error| not_stored(error_chain(&error)))?;
         if spec.start == Some(RouteStart::End) {
             let topics = &self.0.topics;
             let group = group(&spec.name);
@@ -269,8 +274,13 @@ impl Bridges {
         Ok(())
     }
 
-    /// `source` is none if the bridge's record can't be read.
-    async fn remove_offsets(&self, name: &str, source: Option<&BridgeEnd>) -> Result<(), RemovalError> {
+    /// Adds the records behind the offsets to `backlog`. `source` is none if the bridge's record can't be read.
+    async fn remove_offsets(
+        &self,
+        name: &str,
+        source: Option<&BridgeEnd>,
+        backlog: &mut DroppedBacklog,
+    ) -> Result<(), RemovalError> {
         let topics = &self.0.topics;
         let group = group(name);
         let sources = match source.and_then(stored::topic) {
@@ -283,13 +293,20 @@ impl Bridges {
         };
 
         for topic in sources {
-            match topics.delete_group(&topic, &group).await {
-                Ok(())
-                | Err(GroupError::NotFound { .. } | GroupError::Read(ReadError::Topic(TopicError::NotFound(_)))) => {}
-                Err(error) => return Err(error.into()),
+            let is_named = source.and_then(stored::topic).is_some();
+            if is_named || topics.group(&topic, &group).await.is_ok() {
+                backlog.add_group(topics, &topic, &group).await;
             }
+            self.delete_group(name, &topic).await?;
         }
         Ok(())
+    }
+
+    async fn delete_group(&self, name: &str, topic: &str) -> Result<(), GroupError> {
+        match self.0.topics.delete_group(topic, &group(name)).await {
+            Err(GroupError::NotFound { .. } | GroupError::Read(ReadError::Topic(TopicError::NotFound(_)))) => Ok(()),
+            result => result,
+        }
     }
 }
 

@@ -64,5 +64,8 @@ async fn discard(Bridges(runner): Bridges, _: Call, request: DiscardBridgeDeadLe
 }
 
 async fn delete(bridges: Bridges, call: Call, request: DeleteBridge) -> Result<(), Problem> {
-    bridges.delete(&request.name, call.caller().name()).await
+    if let Some(warning) = bridges.delete(&request.name, call.caller().name()).await? {
+        call.warn(&warning);
+    }
+    Ok(())
 }

@@ -81,7 +81,7 @@ impl Provider for BridgeProvider {
     }
 
     fn delete<'a>(&'a self, call: &'a Call, name: &'a str) -> Outcome<'a, ()> {
-        Box::pin(async move { self.0.delete(name, call.caller().name()).await })
+        Box::pin(async move { self.0.delete(name, call.caller().name()).await.map(drop) })
     }
 }
 

@@ -71,8 +71,11 @@ async fn resume(routes: Routes, call: Call, request: ResumeRoute) -> Result<Appl
     routes.resume(&request.name, call.caller().name()).await
 }
 
-async fn delete(routes: Routes, _: Call, request: DeleteRoute) -> Result<(), Problem> {
-    routes.delete(&request.name).await
+async fn delete(routes: Routes, call: Call, request: DeleteRoute) -> Result<(), Problem> {
+    if let Some(warning) = routes.delete(&request.name).await? {
+        call.warn(&warning);
+    }
+    Ok(())
 }
 
 async fn test(routes: Routes, _: Call, request: TestRoute) -> Result<Vec<RouteTestResult>, Problem> {

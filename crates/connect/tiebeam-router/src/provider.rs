@@ -128,7 +128,7 @@ impl Provider for RouteProvider {
     }
 
     fn delete<'a>(&'a self, _: &'a Call, name: &'a str) -> Outcome<'a, ()> {
-        Box::pin(async move { self.0.delete(name).await })
+        Box::pin(async move { self.0.delete(name).await.map(drop) })
     }
 }
 

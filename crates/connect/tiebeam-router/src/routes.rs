@@ -6,7 +6,7 @@ use tiebeam_api::route::{AppliedRoute, RouteSource, RouteSpec, RouteTarget};
 use tiebeam_declared::{Attempts, Write};
 use tiebeam_events::{CLUSTER_TOPIC, USER_TOPIC};
 use tiebeam_subsystem::Context;
-use tiebeam_topic_host::{group_problem, topic_problem};
+use tiebeam_topic_host::{DroppedBacklog, group_problem, topic_problem};
 use tiebeam_topics::catalog::TopicError;
 use tiebeam_topics::internal;
 use tiebeam_wire::{ClusterVersion, Role};
@@ -85,7 +85,8 @@ impl Routes {
         self.locked(name, updated).await
     }
 
-    pub(crate) async fn delete(&self, name: &str) -> Result<(), Problem> {
+    /// Returns a warning if records still waited for the route.
+    pub(crate) async fn delete(&self, name: &str) -> Result<Option<String>, Problem> {
         self.locked(name, async {
             let deleted = self.context.store(&ROUTES).delete(name).await?;
             let sources = match deleted.require::<StoredRoute>() {
@@ -103,13 +104,20 @@ impl Routes {
         .await
     }
 
-    /// Returns all topics in which a route with an unreadable record may have its group.
+    /// Returns the topics in which a route with an unreadable record may have its group.
     async fn possible_sources(&self, name: &str) -> Result<Vec<String>, Problem> {
         let topics = self.targets.topics.list().await.map_err(topic_problem)?;
         let mut sources = vec![CLUSTER_TOPIC.to_owned(), USER_TOPIC.to_owned()];
         sources.extend(topics.into_iter().map(|topic| topic.name));
         sources.retain(|topic| *topic != dead_letter_topic(name));
-        Ok(sources)
+
+        let mut possible = Vec::new();
+        for topic in sources {
+            if !self.targets.topics.group(&topic, &group(name)).await.is_err_and(|error| is_missing(&error)) {
+                possible.push(topic);
+            }
+        }
+        Ok(possible)
     }
 
     /// Returns the number of dead letters that the route is to send again.
@@ -226,7 +234,7 @@ impl Routes {
             let confirmed = self.wait_for_cores(name, &sources, has_version).await;
             // A core that joined the former group after its offsets are gone would send that whole source again.
             let unused = source_topics(former).difference(&source_topics(&route.spec)).copied().collect();
-            self.remove_unused_offsets(name, unused, "changed").await?;
+            applied.warnings.extend(self.remove_unused_offsets(name, unused, "changed").await?);
             confirmed.map_err(|cores| {
                 let reason = format!("a former one may still run on {cores}; hint: apply it again");
                 Problem::unavailable(format!("version {version} of route {name} is stored, but {reason}"))
@@ -316,9 +324,22 @@ impl Routes {
         }
     }
 
-    /// Removes the offsets in topics that a route no longer reads, after it was `done`.
-    async fn remove_unused_offsets(&self, name: &str, topics: Vec<&str>, done: &str) -> Result<(), Problem> {
+    /// Removes the offsets in topics that a route no longer reads, after it was `done`. Returns a warning if records
+    /// still waited there.
+    async fn remove_unused_offsets(
+        &self,
+        name: &str,
+        topics: Vec<&str>,
+        done: &str,
+    ) -> Result<Option<String>, Problem> {
         let group = group(name);
+        let mut backlog = DroppedBacklog::default();
+        for topic in &topics {
+            backlog.add_group(&self.targets.topics, topic, &group).await;
+        }
+        // The report comes first, since nobody can count the records once the offsets are gone.
+        let warning = backlog.report(&self.context.events, &format!("route {name} was {done}")).await;
+
         for topic in topics {
             offsets::remove(&self.targets.topics, topic, &group).await.map_err(|error| {
                 let reason = error_chain(&error);
@@ -326,7 +347,7 @@ impl Routes {
                 Problem::conflict(format!("route {name} is {done}, but its offsets remain: {reason}; hint: {hint}"))
             })?;
         }
-        Ok(())
+        Ok(warning)
     }
 }
 

@@ -20,6 +20,10 @@ pub struct LossView {
     pub records: u64,
     /// Ascending ranges that contain all lost records.
     pub offsets: Vec<OffsetRange>,
+    /// The change that has taken the reader away, such as `route ship was deleted`. The records are still in the topic
+    /// then. Only events have it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cause: Option<String>,
 }
 
 /// Consecutive offsets of a partition.
@@ -33,11 +37,12 @@ pub struct OffsetRange {
 }
 
 impl LossView {
-    /// Records were deleted before a reader had finished them. The correlation id is the topic.
+    /// Records or their reader were deleted before it had finished them. The correlation id is the topic.
     ///
     /// This is the kind of the cluster events that have a loss as their data.
     ///
-    /// Data: `topic`, `partition`, `kind`, `reader`, `records`; `offsets`: ranges with `first` and `last`.
+    /// Data: `topic`, `partition`, `kind`, `reader`, `records`; `offsets`: ranges with `first` and `last`; `cause`,
+    /// if the reader was deleted or given another source.
     pub const EVENT: &'static str = "topic.records-lost";
 
     /// Returns the number of records in all `losses`.

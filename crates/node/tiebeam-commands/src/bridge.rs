@@ -112,7 +112,7 @@ fn execute(node: &Node, command: BridgeCommand, output: Output) -> Result<()> {
         BridgeCommand::Redrive { name } => report_redrive(output, &name, &node.send(RedriveBridge::new(&name))?),
         BridgeCommand::Discard { name } => report_discard(output, &node.send(DiscardBridgeDeadLetters::new(name))?),
         BridgeCommand::Delete { name } => {
-            node.send(DeleteBridge::new(&name))?;
+            node.send_and_warn(DeleteBridge::new(&name))?;
             report_state(output, &name, "deleted")
         }
     }

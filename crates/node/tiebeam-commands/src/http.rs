@@ -110,7 +110,7 @@ impl Node {
         self.block_on(self.ask(operation))
     }
 
-    /// As [`Node::send`], and prints the warning in which a list says what it lacks.
+    /// As [`Node::send`], and prints the warning of the answer, such as what a list lacks.
     pub(crate) fn send_and_warn<O: Operation<Answer: Answer>>(
         &self,
         operation: O,

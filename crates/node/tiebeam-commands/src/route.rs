@@ -149,7 +149,7 @@ fn execute(node: &Node, command: RouteCommand, output: Output) -> Result<()> {
             report_skip(output, &RecordPosition { partition, offset })
         }
         RouteCommand::Delete { name } => {
-            node.send(DeleteRoute::new(&name))?;
+            node.send_and_warn(DeleteRoute::new(&name))?;
             report_state(output, &name, "deleted")
         }
     }

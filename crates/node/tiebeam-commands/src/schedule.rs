@@ -124,7 +124,7 @@ fn execute(node: &Node, command: ScheduleCommand, output: Output) -> Result<()> 
             report(output, &schedule, &format!("runs of {name} to backfill: {}", schedule.backfill_runs))
         }
         ScheduleCommand::Delete { name } => {
-            node.send(DeleteSchedule::new(&name))?;
+            node.send_and_warn(DeleteSchedule::new(&name))?;
             report_state(output, &name, "deleted")
         }
     }

@@ -27,6 +27,7 @@ mod dashboard_topics;
 mod deployments;
 mod dev;
 mod dev_brokers;
+mod dropped_backlogs;
 mod durable;
 mod events_command;
 mod flights;

@@ -29,6 +29,7 @@ mod dead_letters;
 mod declared_settings;
 mod delays;
 mod directories;
+mod dropped_backlog;
 #[cfg(feature = "dashboard")]
 pub mod elements;
 mod expected;
@@ -66,6 +67,7 @@ pub use backup::{EventBackup, TopicBackup};
 pub use catalog::{Catalog, CreateTopicError, PARTITIONS_MAX};
 pub use checks::{LAG_MAX, OfflinePartition, ReportedOffsets, redrive_or_discard};
 pub use directories::{Directories, DirectoryError, DirectoryGuard, TopicsSection};
+pub use dropped_backlog::DroppedBacklog;
 pub use node_topics::{NodeTopics, TopicAccess, topics_of_client};
 pub use operations::groups::record_position;
 pub use operations::operations;

@@ -4,7 +4,7 @@ mod access;
 pub(crate) mod groups;
 mod omissions;
 pub(crate) mod problems;
-mod queues;
+pub(crate) mod queues;
 mod records;
 pub(crate) mod selection;
 pub(crate) mod settings;
@@ -19,6 +19,7 @@ use tiebeam_api::{
     Deleted, LossView, Operation as _, RetentionView, TopicChange, TopicDetails, TopicOptions, TopicPartitionView,
     TopicUpdate, TopicView,
 };
+use tiebeam_events::EventRecorder;
 use tiebeam_rights::Action::{AlterConfigs, Create, Delete, Describe, DescribeConfigs};
 use tiebeam_rights::ResourceType::{Group, Topic};
 use tiebeam_topics::catalog::{Retention, TopicError, TopicMeta};
@@ -32,7 +33,7 @@ use crate::loss_views;
 
 /// Returns the operations on topics, their records, consumer groups and queues.
 #[must_use]
-pub fn operations(topics: &Topics) -> Operations {
+pub fn operations(topics: &Topics, events: &EventRecorder) -> Operations {
     Operations::default()
         .with_state(topics, list)
         .with_state(topics, describe)
@@ -51,10 +52,10 @@ pub fn operations(topics: &Topics) -> Operations {
         .allow_by_acls(&[GetTopicSettings::DECLARATION], &[on_topic(DescribeConfigs)])
         .allow_by_acls(&[AlterTopicSettings::DECLARATION], &[on_topic(AlterConfigs)])
         .allow_by_acls(&[DeleteTopic::DECLARATION], &[on_topic(Delete)])
-        .merge(queues::operations(topics))
+        .merge(queues::operations(topics, events))
         .merge(transactions::operations(topics))
         .merge(records::operations(topics))
-        .merge(groups::operations(topics))
+        .merge(groups::operations(topics, events))
 }
 
 async fn list(topics: Topics, call: Call, _: ListTopics) -> Result<Vec<TopicView>, Problem> {

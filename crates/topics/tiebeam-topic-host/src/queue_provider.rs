@@ -8,6 +8,7 @@ use tiebeam_admin::{Call, Problem};
 use tiebeam_api::declared::{AppliedResource, QueueSpec, Relation};
 use tiebeam_api::deployment::TimeSpan;
 use tiebeam_declared::provider::{Draft, KindInfo, Outcome, Provider, Reference, Resources, Specs, parse};
+use tiebeam_events::EventRecorder;
 use tiebeam_topics::Topics;
 use tiebeam_topics::catalog::{TopicError, is_event_topic};
 use tiebeam_topics::group::GroupStart;
@@ -16,13 +17,17 @@ use tiebeam_topics::queue::{DELIVERIES_MAX_DEFAULT, LEASE_MS_DEFAULT, QueueError
 
 use crate::declared_settings::DeclaredSettings;
 use crate::operations::problems::{queue_problem, topic_problem};
+use crate::operations::queues::delete_queue;
 
 /// How many topics or queues are asked at the same time.
 const READS_AT_ONCE: usize = 32;
 
 const LEASE_DEFAULT: TimeSpan = TimeSpan { ms: LEASE_MS_DEFAULT };
 
-pub(crate) struct QueueProvider(pub(crate) Topics);
+pub(crate) struct QueueProvider {
+    pub(crate) topics: Topics,
+    pub(crate) events: EventRecorder,
+}
 
 impl Provider for QueueProvider {
     fn kind(&self) -> KindInfo {
@@ -31,12 +36,12 @@ impl Provider for QueueProvider {
 
     fn list(&self) -> Outcome<'_, Specs> {
         Box::pin(async move {
-            let mut topics = self.0.admin().list().await.map_err(topic_problem)?;
+            let mut topics = self.topics.admin().list().await.map_err(topic_problem)?;
             topics.retain(|topic| InternalTopic::of(&topic.name).is_none() || is_event_topic(&topic.name));
 
             let mut names = Vec::new();
             for chunk in topics.chunks(READS_AT_ONCE) {
-                let reads: Vec<_> = chunk.iter().map(|topic| self.0.queues(&topic.name)).collect();
+                let reads: Vec<_> = chunk.iter().map(|topic| self.topics.queues(&topic.name)).collect();
                 let answers = join_all(reads).await;
                 for (topic, answer) in chunk.iter().zip(answers) {
                     let queues = unless_missing(answer)?.unwrap_or_default();
@@ -82,14 +87,14 @@ impl Provider for QueueProvider {
                     "topic {topic} is in memory, so a restart would delete the queue"
                 )));
             }
-            self.0.queue(topic, queue).check_options(options(draft.spec)?).await.map_err(queue_problem)
+            self.topics.queue(topic, queue).check_options(options(draft.spec)?).await.map_err(queue_problem)
         })
     }
 
     fn incarnation<'a>(&'a self, name: &'a str) -> Outcome<'a, Option<u64>> {
         Box::pin(async move {
             let (topic, queue) = split(name)?;
-            let status = unless_missing(self.0.queue(topic, queue).status().await)?;
+            let status = unless_missing(self.topics.queue(topic, queue).status().await)?;
             Ok(status.map(|status| status.created_ms.unsigned_abs()))
         })
     }
@@ -97,15 +102,15 @@ impl Provider for QueueProvider {
     fn apply<'a>(&'a self, _: &'a Call, name: &'a str, spec: &'a Value) -> Outcome<'a, AppliedResource> {
         Box::pin(async move {
             let (topic, queue) = split(name)?;
-            self.0.queue(topic, queue).create(options(spec)?).await.map_err(queue_problem)?;
+            self.topics.queue(topic, queue).create(options(spec)?).await.map_err(queue_problem)?;
             Ok(AppliedResource::default())
         })
     }
 
-    fn delete<'a>(&'a self, _: &'a Call, name: &'a str) -> Outcome<'a, ()> {
+    fn delete<'a>(&'a self, call: &'a Call, name: &'a str) -> Outcome<'a, ()> {
         Box::pin(async move {
             let (topic, queue) = split(name)?;
-            self.0.queue(topic, queue).delete().await.map_err(queue_problem)
+            delete_queue(&self.topics, &self.events, call, topic, queue).await
         })
     }
 }
@@ -113,7 +118,7 @@ impl Provider for QueueProvider {
 impl QueueProvider {
     async fn find(&self, name: &str) -> Result<Option<Value>, Problem> {
         let Ok((topic, queue)) = split(name) else { return Ok(None) };
-        let status = unless_missing(self.0.queue(topic, queue).status().await)?;
+        let status = unless_missing(self.topics.queue(topic, queue).status().await)?;
         Ok(status.map(|status| to_spec(TimeSpan { ms: status.lease.as_millis() as u64 }, status.deliveries_max)))
     }
 }

@@ -260,11 +260,12 @@ impl Subsystem for TopicHost {
     fn providers(&self) -> Providers {
         let topics = self.node.topics();
         let catalog = self.node.catalog().clone();
-        vec![Arc::new(TopicProvider { catalog, topics: topics.clone() }), Arc::new(QueueProvider(topics.clone()))]
+        let queues = QueueProvider { topics: topics.clone(), events: self.events.clone() };
+        vec![Arc::new(TopicProvider { catalog, topics: topics.clone() }), Arc::new(queues)]
     }
 
     fn operations(&self) -> Operations {
-        crate::operations::operations(self.node.topics())
+        crate::operations::operations(self.node.topics(), &self.events)
     }
 
     #[cfg(feature = "backup")]

@@ -53,5 +53,10 @@ async fn backfill(schedules: Schedules, _: Call, request: BackfillSchedule) -> R
 }
 
 async fn delete(schedules: Schedules, call: Call, request: DeleteSchedule) -> Result<(), Problem> {
-    Ok(schedules.by(call.caller().name()).delete(&request.name).await?)
+    let name = &request.name;
+    let skipped = schedules.by(call.caller().name()).delete_and_count_skipped(name).await?;
+    if skipped > 0 {
+        call.warn(&format!("schedule {name} was deleted, and skips {skipped} runs that were due"));
+    }
+    Ok(())
 }

@@ -200,11 +200,25 @@ impl Schedules {
     /// # Errors
     /// [`ScheduleError`], for instance if there is no such schedule.
     pub fn delete<'a>(&'a self, name: &'a str) -> Outcome<'a, ()> {
-        Box::pin(async move {
-            self.store().delete(name).await?;
-            self.reporter.changed(DELETED_EVENT, name, &self.by);
-            Ok(())
-        })
+        Box::pin(async move { self.delete_and_count_skipped(name).await.map(drop) })
+    }
+
+    /// Deletes a schedule. Reports the runs that waited or that its backfill had left as skipped, and returns their number.
+    pub(crate) async fn delete_and_count_skipped(&self, name: &str) -> Result<u64, ScheduleError> {
+        let deleted = self.store().delete(name).await?;
+        self.reporter.changed(DELETED_EVENT, name, &self.by);
+        let Ok(mut schedule) = deleted.require::<StoredSchedule>() else { return Ok(0) };
+
+        let reason = "the schedule was deleted";
+        let now_ms = self.context.cluster.clock().now_ms();
+        schedule.runs.skip_waiting(&schedule.spec, 0, reason, now_ms);
+        schedule.runs.end_backfill(&schedule.spec, reason, now_ms);
+
+        let skipped = &schedule.runs.unreported;
+        for run in skipped.iter().rev() {
+            self.reporter.outcome(name, run);
+        }
+        Ok(skipped.iter().map(|run| run.count).sum())
     }
 
     pub(crate) fn store(&self) -> Store {

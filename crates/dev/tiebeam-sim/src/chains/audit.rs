@@ -89,7 +89,7 @@ impl Operator {
         for event in self.admin.send(query).await?.events {
             let is_new = lock(&self.client.shared.events).insert((event.at_ms, event.data.to_string()));
             let loss: LossView = serde_json::from_value(event.data)?;
-            if is_new && loss.reader.ends_with(&link.name()) {
+            if is_new && loss.cause.is_none() && loss.reader.ends_with(&link.name()) {
                 for offset in loss.offsets.iter().flat_map(|range| range.first..=range.last) {
                     self.client.ledger().report_lost(locate(loss.partition, offset));
                 }

@@ -183,7 +183,7 @@ pub(super) fn run(args: Args) -> Result<()> {
             report_skip(output, &RecordPosition { partition, offset })
         }
         GroupCommand::Delete { topic, group } => {
-            node.send(DeleteGroup::new(&topic, &group))?;
+            node.send_and_warn(DeleteGroup::new(&topic, &group))?;
             report(output, &json!({ "deleted": group }), &format!("group {group} of {topic} is deleted"))
         }
     }

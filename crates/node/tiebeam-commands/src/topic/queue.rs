@@ -182,7 +182,7 @@ pub(super) fn run(args: Args) -> Result<()> {
             counted(node.send(DiscardQueueDeadLetters::new(topic, queue))?, "dead letters discarded")
         }
         QueueCommand::Delete { topic, queue } => {
-            let deleted = node.timeout(CHANGE_TIMEOUT).send(DeleteQueue::new(&topic, &queue))?;
+            let deleted = node.timeout(CHANGE_TIMEOUT).send_and_warn(DeleteQueue::new(&topic, &queue))?;
             report(output, &deleted, &printable(&format!("queue {queue} of {topic} is deleted")))
         }
     }

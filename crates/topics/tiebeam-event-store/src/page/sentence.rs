@@ -101,6 +101,9 @@ fn template(event: &EventView) -> Option<&'static str> {
         "setting.changed" if event.data["removed"].as_bool() == Some(true) => {
             Some("{by} removed setting {path}[ of {of}]")
         }
+        "topic.records-lost" if event.data["cause"].is_string() => {
+            Some("Topic {topic} had {records} unfinished records when {cause}")
+        }
         "audit.change" if resource_change(&event.data).is_some() => Some("{by} {change}"),
         kind => TEMPLATES.iter().find(|(known, _)| *known == kind).map(|(_, template)| *template),
     }

@@ -7,6 +7,7 @@ use tiebeam_api::operations::{
     SkipGroupRecord,
 };
 use tiebeam_api::{Deleted, GroupPartitionView, GroupView, Operation as _, RecordCount, RecordPosition};
+use tiebeam_events::EventRecorder;
 use tiebeam_rights::Action::{Delete, Describe, Read};
 use tiebeam_rights::ResourceType::{Group, Topic};
 use tiebeam_topics::catalog::TopicError;
@@ -17,9 +18,10 @@ use tiebeam_units::Moment;
 use super::access::on_topic;
 use super::omissions::warn_of_omissions;
 use super::problems::{group_problem, topic_problem};
+use crate::dropped_backlog::DroppedBacklog;
 use crate::seek::cursor_at;
 
-pub(super) fn operations(topics: &Topics) -> Operations {
+pub(super) fn operations(topics: &Topics, events: &EventRecorder) -> Operations {
     let on_group = |action| Need::named(action, Group, "group");
     Operations::default()
         .with_state(topics, all)
@@ -29,7 +31,7 @@ pub(super) fn operations(topics: &Topics) -> Operations {
         .with_state(topics, redrive)
         .with_state(topics, discard)
         .with_state(topics, skip)
-        .with_state(topics, delete)
+        .with_state(&(topics.clone(), events.clone()), delete)
         .allow_by_acls(&[ListGroups::DECLARATION], &[Need::any(Describe, Group)])
         .allow_by_acls(&[ListTopicGroups::DECLARATION], &[on_topic(Describe)])
         .allow_by_acls(&[GetGroup::DECLARATION], &[on_topic(Describe), on_group(Describe)])
@@ -159,8 +161,18 @@ pub fn record_position(record: &RecordPosition) -> Result<Position, Problem> {
     Ok(Position { partition: record.partition, offset: Offset::new(record.offset).ok_or_else(too_large)? })
 }
 
-async fn delete(topics: Topics, _: Call, DeleteGroup { topic, group, .. }: DeleteGroup) -> Result<Deleted, Problem> {
+async fn delete(
+    (topics, events): (Topics, EventRecorder),
+    call: Call,
+    DeleteGroup { topic, group, .. }: DeleteGroup,
+) -> Result<Deleted, Problem> {
+    let mut backlog = DroppedBacklog::default();
+    backlog.add_group(&topics, &topic, &group).await;
     topics.delete_group(&topic, &group).await.map_err(group_problem)?;
+
+    if let Some(warning) = backlog.report(&events, &format!("group {group} was deleted")).await {
+        call.warn(&warning);
+    }
     Ok(Deleted { deleted: group })
 }
 

@@ -11,6 +11,7 @@ use tiebeam_api::operations::{
 use tiebeam_api::{
     Deleted, JobCountsView, JobView, Operation as _, QueuePartitionView, QueueView, Receipts, RecordCount,
 };
+use tiebeam_events::EventRecorder;
 use tiebeam_rights::Action::{Delete, Describe, Read};
 use tiebeam_rights::{Direction, ResourceType};
 use tiebeam_topics::Topics;
@@ -23,6 +24,7 @@ use super::access::on_topic;
 use super::omissions::warn_of_omissions;
 use super::problems::{queue_problem, topic_problem};
 use super::records;
+use crate::dropped_backlog::DroppedBacklog;
 use crate::loss_views;
 
 /// How many topics are asked for their queues at a time.
@@ -31,7 +33,7 @@ const TOPICS_AT_ONCE: usize = 32;
 /// The default delay of a postponed job. Without one, a worker would spin for the whole outage.
 const POSTPONE_DELAY: Duration = Duration::from_secs(1);
 
-pub(super) fn operations(topics: &Topics) -> Operations {
+pub(super) fn operations(topics: &Topics, events: &EventRecorder) -> Operations {
     let on_queue = |action| Need::named(action, ResourceType::Group, "queue");
     let of_workers = [
         TakeJobs::DECLARATION,
@@ -46,7 +48,7 @@ pub(super) fn operations(topics: &Topics) -> Operations {
         .with_state(topics, list)
         .with_state(topics, describe)
         .with_state(topics, create)
-        .with_state(topics, delete)
+        .with_state(&(topics.clone(), events.clone()), delete)
         .with_state(topics, redrive)
         .with_state(topics, discard)
         .with_state(topics, take)
@@ -118,10 +120,31 @@ async fn create(
     view(&topics, &topic, queue).await.map_err(queue_problem)
 }
 
-async fn delete(topics: Topics, call: Call, DeleteQueue { topic, queue, .. }: DeleteQueue) -> Result<Deleted, Problem> {
-    topics.queue(&topic, &queue).delete().await.map_err(queue_problem)?;
+async fn delete(
+    (topics, events): (Topics, EventRecorder),
+    call: Call,
+    DeleteQueue { topic, queue, .. }: DeleteQueue,
+) -> Result<Deleted, Problem> {
+    delete_queue(&topics, &events, &call, &topic, &queue).await?;
     call.disown("queues", &format!("{topic}/{queue}")).await?;
     Ok(Deleted { deleted: queue })
+}
+
+/// Deletes a queue, and reports the jobs that it hasn't finished.
+pub(crate) async fn delete_queue(
+    topics: &Topics,
+    events: &EventRecorder,
+    call: &Call,
+    topic: &str,
+    queue: &str,
+) -> Result<(), Problem> {
+    let backlog = DroppedBacklog::of_queue(topics, topic, queue).await;
+    topics.queue(topic, queue).delete().await.map_err(queue_problem)?;
+
+    if let Some(warning) = backlog.report(events, &format!("queue {queue} was deleted")).await {
+        call.warn(&warning);
+    }
+    Ok(())
 }
 
 async fn redrive(

@@ -31,7 +31,8 @@ fn unconnected_topics() -> Topics {
 
 #[tokio::test]
 async fn declarations_are_consistent() {
-    crate::operations(&unconnected_topics()).assert_consistent();
+    let events = tiebeam_events::EventRecorder::new("test", tiebeam_world::ClusterClock::default());
+    crate::operations(&unconnected_topics(), &events).assert_consistent();
 }
 
 #[cfg(feature = "dashboard")]

@@ -1,5 +1,6 @@
 //! Reports the options and the depth of queues.
 
+use std::ops::Range;
 use std::time::Duration;
 
 use futures::FutureExt;
@@ -47,6 +48,9 @@ pub struct QueuePartition {
     pub counts: Result<JobCounts, String>,
     /// The time since the timestamp of its first job that isn't finished.
     pub oldest_age: Option<Duration>,
+    /// The offsets from that job to the end of the partition.
+    #[doc(hidden)]
+    pub unfinished: Option<Range<Offset>>,
 }
 
 impl Topics {
@@ -122,7 +126,9 @@ impl Queue {
     async fn partition_status(&self, source: &Source) -> (Option<Definition>, QueuePartition) {
         let client = &self.topics.inner.client;
         let found = self.topics.unless_offline(&source.meta, source.summaries(client)).await;
-        let (definition, counts, oldest) = match found.unwrap_or_else(|| Err(source.offline())) {
+        let found = found.unwrap_or_else(|| Err(source.offline()));
+        let end = found.as_ref().map_or(Offset::ZERO, |found| found.kept.end);
+        let (definition, counts, oldest) = match found {
             Ok(Summaries { kept, queues }) => match (queues.first(), kept.end.since(kept.start)) {
                 (Some((_, queue)), _) => (Some(queue.definition), Ok(queue.counts), queue.oldest),
                 // The partition is newer than the queue.
@@ -144,6 +150,7 @@ impl Queue {
         let age = |at_ms: i64| Duration::from_millis(client.clock().now_ms().saturating_sub(at_ms).max(0) as u64);
         let topic = source.topic.to_string();
         let partition = source.partition;
-        (definition, QueuePartition { topic, partition, counts, oldest_age: timestamp_ms.map(age) })
+        let unfinished = oldest.map(|oldest| oldest..end);
+        (definition, QueuePartition { topic, partition, counts, oldest_age: timestamp_ms.map(age), unfinished })
     }
 }
