@@ -40,6 +40,10 @@ impl BackupReader for SourceReader<'_> {
         })
     }
 
+    fn warn(&self, warning: String) {
+        self.progress.warn(warning);
+    }
+
     fn report(&self, activity: String) {
         self.progress.report(activity);
     }

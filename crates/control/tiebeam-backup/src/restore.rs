@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use tiebeam_kv::Kv;
-use tiebeam_subsystem::backup::{BackupError, BackupSource, Restore, RestoreScope};
+use tiebeam_subsystem::backup::{BackupError, BackupSource, Restore, RestoreScope, SavedReaders};
 
 use crate::drill::{Drill, WHAT_IS_PAUSED};
 use crate::manifest::{Contents, Manifest};
@@ -65,6 +65,7 @@ impl Restorer<'_> {
             tracing::debug!(backup, %error, "backup can't be pinned, restoring it without a pin");
         }
 
+        restore.readers = self.saved_readers(&manifest).await?;
         let restored = earlier.map(|earlier| earlier.restored).unwrap_or_default();
         for (source, reader) in &readers {
             if restored.contains(source.name()) && source.check_complete(reader, &restore).await.is_ok() {
@@ -123,6 +124,28 @@ impl Restorer<'_> {
             drill.write(self.kv).await?;
         }
         self.claim.update(|state| self.remember(&mut state.restores, id)).await
+    }
+
+    /// Reads the routes and bridges of the backup. A single topic can be restored even if they are damaged.
+    async fn saved_readers(&self, manifest: &Manifest) -> Result<Option<SavedReaders>, BackupError> {
+        let mut readers = SavedReaders::default();
+        readers.started_ms = manifest.summary.started_ms;
+
+        // These bytes are read again when they are restored, and count then.
+        let uncounted = Progress::new(self.progress.view(), Arc::default());
+        for source in self.sources {
+            let Some(pieces) = manifest.contents.sources.get(source.name()) else { continue };
+            let reader = SourceReader { repository: self.repository, pieces, progress: &uncounted };
+            match source.saved_readers(&reader).await {
+                Ok(keys) => readers.keys.extend(keys),
+                Err(BackupError::Damaged(reason)) if self.topic.is_some() => {
+                    self.progress.warn(format!("routes and bridges continue at the saved offsets: {reason}"));
+                    return Ok(None);
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(Some(readers))
     }
 
     /// Says what a single topic lacks, since the other sources aren't restored with it.

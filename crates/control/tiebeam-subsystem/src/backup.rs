@@ -18,6 +18,7 @@
 //! - Each future may be dropped at any `await`. An interrupted restore is run again with the same [`Restore::id`].
 
 use std::any::Any;
+use std::collections::BTreeMap;
 use std::error::Error;
 
 use bytes::Bytes;
@@ -70,6 +71,15 @@ pub trait BackupSource: Send + Sync + 'static {
     ) -> BoxFuture<'a, Result<(), BackupError>> {
         let _ = (from, restore);
         Box::pin(async { Ok(()) })
+    }
+
+    /// Returns the keys of the routes and bridges in the backup, for [`SavedReaders`]. Default: none.
+    fn saved_readers<'a>(
+        &'a self,
+        from: &'a dyn BackupReader,
+    ) -> BoxFuture<'a, Result<BTreeMap<String, Bytes>, BackupError>> {
+        let _ = from;
+        Box::pin(async { Ok(BTreeMap::new()) })
     }
 
     /// Says what the topic `name` had in this source, and lacks when it is restored alone as `target`. Default: nothing.
@@ -141,6 +151,11 @@ pub trait BackupReader: Send + Sync {
 
     /// Tells operators what the source is working on or waiting for.
     fn report(&self, activity: String);
+
+    /// Tells operators of something that they may not expect. Default: it is logged.
+    fn warn(&self, warning: String) {
+        tracing::warn!("{warning}");
+    }
 }
 
 /// A piece of a backup.
@@ -171,13 +186,25 @@ pub struct Restore {
     pub resumed: bool,
     /// What is restored.
     pub scope: RestoreScope,
+    /// The routes and bridges of the backup; none if they aren't known, so that all saved offsets count.
+    pub readers: Option<SavedReaders>,
+}
+
+/// The routes and bridges that a backup has. They tell whether saved offsets belong to a present one with that name.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct SavedReaders {
+    /// The keys that declare them, with their values.
+    pub keys: BTreeMap<String, Bytes>,
+    /// When the backup began, in milliseconds since 1970.
+    pub started_ms: i64,
 }
 
 impl Restore {
     /// Describes the first attempt of the restore `id`.
     #[must_use]
     pub fn new(id: u64, scope: RestoreScope) -> Self {
-        Self { id, resumed: false, scope }
+        Self { id, resumed: false, scope, readers: None }
     }
 }
 

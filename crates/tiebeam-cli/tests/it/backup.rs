@@ -333,3 +333,38 @@ fn drill_keeps_all_work_paused_through_a_restart_until_it_is_ended() {
     assert!(!new.run_once(&["schedule", "list"]).contains("restoring"));
     new.run_once(&["backup", "create"]);
 }
+
+#[test]
+fn restored_topic_repeats_records_only_for_the_route_that_was_to_get_them() {
+    let repository = tempfile::tempdir().unwrap();
+    let cluster = Cluster::for_backups(repository.path(), "");
+    let produce = |line: &str| crate::topics::topic_with(cluster.core(), &["produce", "orders"], line.as_bytes()).0;
+    let add_route = |name: &str, more: &str| {
+        let file = cluster.site.path("route.toml");
+        std::fs::write(&file, format!("name = '{name}'\nfrom.topic = 'orders'\nto.topic = '{name}'\n{more}")).unwrap();
+        cluster.run_once(&["route", "apply", file.to_str().unwrap()]);
+    };
+    for topic in ["orders", "kept", "replaced", "later"] {
+        cluster.core().run_ok(&["topic", "create", topic, "--partitions", "1"]);
+    }
+
+    add_route("kept", "paused = true");
+    add_route("replaced", "paused = true");
+    assert_eq!(produce("saved"), 0);
+    let job: BackupJobView =
+        serde_json::from_str(&cluster.run_once(&["backup", "create", "--output", "json"])).unwrap();
+
+    cluster.run_once(&["route", "delete", "replaced", "--yes"]);
+    add_route("replaced", "");
+    add_route("later", "");
+    cluster.run_once(&["topic", "delete", "orders"]);
+    let printed = cluster.run_once(&["backup", "restore", &job.backup, "--topic", "orders"]);
+    assert!(printed.contains("gets none of the restored records"), "{printed}");
+
+    cluster.run_once(&["route", "resume", "kept"]);
+    assert_eq!(produce("new"), 0);
+    for (topic, count) in [("kept", 2), ("replaced", 1), ("later", 1)] {
+        WAIT.block_until("the new record arrives", || cluster.records(topic).contains("new"));
+        assert_eq!(cluster.records(topic).lines().count(), count, "{topic}");
+    }
+}

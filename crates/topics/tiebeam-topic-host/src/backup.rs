@@ -20,6 +20,7 @@ mod events;
 mod export;
 mod format;
 mod hold;
+mod positions;
 mod records;
 mod restore;
 

@@ -22,6 +22,7 @@ use super::export::run_all;
 use super::format::{
     self, FLOW_CHECKPOINTS, KAFKA_OFFSETS, SavedCheckpoint, SavedPartition, SavedProducer, SavedTopic, TOPICS,
 };
+use super::positions::Positions;
 use super::records::pieces_from;
 use crate::catalog::CreateTopicError;
 use crate::node_topics::NodeTopics;
@@ -118,6 +119,7 @@ impl<'a> Import<'a> {
         let mut partitions = Vec::new();
         let mut groups = Groups::new();
         let mut closed = BTreeSet::new();
+        let mut filled_topics = Vec::new();
         for (name, saved) in &self.topics {
             self.from.report(format!("creating topic {name}"));
             let created = self.create(name, saved, Mode::Apply).await?;
@@ -127,6 +129,7 @@ impl<'a> Import<'a> {
             // An earlier attempt may have released it, and then it is in use.
             if created.settings.restore.is_some() {
                 closed.insert(name);
+                filled_topics.extend(is_durable.then(|| (saved, Arc::clone(&created))));
                 partitions.extend(both.enumerate().map(|(number, pair)| (name, number, pair)));
             }
         }
@@ -145,6 +148,12 @@ impl<'a> Import<'a> {
             jobs.push(fill.map(move |result| result.map_err(explain)).boxed());
         }
         run_all(jobs, PARTITIONS_MAX).await?;
+
+        if let Some(positions) = Positions::read(self.node, self.restore).await? {
+            for (saved, topic) in &filled_topics {
+                positions.set(self.node, self.from, saved, &topic.meta).await?;
+            }
+        }
 
         if self.restore.scope == RestoreScope::Everything {
             let filled: Groups = partitions.iter().map(|(_, _, (saved, new))| (saved.group, new.group)).collect();

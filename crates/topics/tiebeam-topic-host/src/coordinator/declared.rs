@@ -7,7 +7,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer};
 use serde_json::Value;
 use tiebeam_api::bridge::DECLARED_PREFIX;
-use tiebeam_api::route::ROUTES_PREFIX;
+use tiebeam_api::route::{ROUTES_PREFIX, RouteStart};
 use tiebeam_kv::{Kv, KvError};
 use tiebeam_topics::catalog::TopicAdmin;
 use tiebeam_topics::group::JoinError;
@@ -21,12 +21,22 @@ const PREFIXES: [(&str, &str); 2] =
 /// A route or a bridge.
 pub(crate) struct Declaration {
     pub(crate) group: String,
+    /// A random number that distinguishes it from others with its name.
+    pub(crate) id: u64,
+    /// When it was created; none if it was changed since.
+    pub(crate) created_ms: Option<i64>,
     spec: Spec,
 }
 
 /// The value of a declaration's key.
 #[derive(Default, Deserialize)]
 struct Stored {
+    #[serde(default, deserialize_with = "field_or_default")]
+    id: u64,
+    #[serde(default, deserialize_with = "field_or_default")]
+    version: u64,
+    #[serde(default, deserialize_with = "field_or_default")]
+    at_ms: i64,
     #[serde(default, deserialize_with = "field_or_default")]
     spec: Spec,
 }
@@ -39,6 +49,8 @@ struct Spec {
     from: Source,
     #[serde(default, deserialize_with = "field_or_default")]
     to: Target,
+    #[serde(default, deserialize_with = "field_or_default")]
+    start: Option<RouteStart>,
 }
 
 #[derive(Default, Deserialize)]
@@ -66,15 +78,25 @@ struct KafkaTarget {
 impl Declaration {
     pub(crate) async fn list(kv: &Kv) -> Result<Vec<Self>, KvError> {
         let mut all = Vec::new();
-        for (key_prefix, group_prefix) in PREFIXES {
-            for pair in kv.list(key_prefix).await? {
-                let json: Value = serde_json::from_slice(&pair.value).unwrap_or_default();
-                let stored: Stored = read_or_default(json);
-                let group = format!("{group_prefix}{}", &pair.key[key_prefix.len()..]);
-                all.push(Self { group, spec: stored.spec });
-            }
+        for (key_prefix, _) in PREFIXES {
+            all.extend(kv.list(key_prefix).await?.iter().filter_map(|pair| Self::decode(&pair.key, &pair.value)));
         }
         Ok(all)
+    }
+
+    /// Returns none if `key` is neither that of a route nor that of a bridge.
+    pub(crate) fn decode(key: &str, value: &[u8]) -> Option<Self> {
+        let (key_prefix, group_prefix) = PREFIXES.into_iter().find(|(prefix, _)| key.starts_with(prefix))?;
+        let group = format!("{group_prefix}{}", &key[key_prefix.len()..]);
+
+        let json: Value = serde_json::from_slice(value).unwrap_or_default();
+        let Stored { id, version, at_ms, spec } = read_or_default(json);
+        Some(Self { group, id, created_ms: (version == 1).then_some(at_ms), spec })
+    }
+
+    /// Returns whether it leaves out the records that a topic had before it became its source.
+    pub(crate) fn starts_at_end(&self) -> bool {
+        self.spec.start == Some(RouteStart::End)
     }
 
     /// Returns those of `topics` that it names, or that its pattern selects.
@@ -127,11 +149,15 @@ mod tests {
 
     use super::*;
 
+    fn declare(spec: &Value) -> Declaration {
+        Declaration::decode(ROUTES_PREFIX, json!({ "spec": spec }).to_string().as_bytes()).unwrap()
+    }
+
     #[test]
     fn bridge_with_a_pattern_is_a_reader_of_the_topics_that_it_would_copy() {
         let spec = json!({ "from": { "topics": ".*orders" }, "to": { "kafka": { "topics": "a.{topic}" } } });
         let all = ["orders", "data.orders", "payments", "tiebeam.delayed.orders", "b.a.orders"].map(str::to_owned);
-        let bridge = Declaration { group: String::new(), spec: read_or_default(spec) };
+        let bridge = declare(&spec);
         assert_eq!(bridge.sources(&all), ["data.orders", "orders"]);
         assert!(bridge.may_have_copied("b.a.orders"));
     }
@@ -139,7 +165,7 @@ mod tests {
     #[test]
     fn unknown_and_unreadable_fields_hide_no_others() {
         let all = ["orders", "payments"].map(str::to_owned);
-        let sources = |spec: Value| Declaration { group: String::new(), spec: read_or_default(spec) }.sources(&all);
+        let sources = |spec: Value| declare(&spec).sources(&all);
 
         assert_eq!(sources(json!({ "from": { "topic": "orders", "newer": 1 }, "newer": 1 })), ["orders"]);
         assert_eq!(sources(json!({ "from": { "topic": "orders", "topics": 1 }, "to": "elsewhere" })), ["orders"]);

@@ -121,12 +121,15 @@ async fn read_piece(from: &dyn BackupReader, name: &str) -> Result<Vec<Entry>, B
         .map_err(|error| BackupError::Damaged(format!("piece {name} of keys can't be decoded: {error}")))
 }
 
-/// Returns the keys of the schema registry in a backup.
-async fn saved_schemas(from: &dyn BackupReader) -> Result<BTreeMap<String, Option<Bytes>>, BackupError> {
+/// Returns the keys in a backup that have one of the `prefixes`.
+async fn saved_keys(
+    from: &dyn BackupReader,
+    prefixes: &[&str],
+) -> Result<BTreeMap<String, Option<Bytes>>, BackupError> {
     let mut saved = BTreeMap::new();
     for piece in [from.list(PAIRS), from.list(CHANGES)].concat() {
         let entries = read_piece(from, &piece.name).await?;
-        saved.extend(entries.into_iter().filter(|(key, _)| key.starts_with(SCHEMAS_PREFIX)));
+        saved.extend(entries.into_iter().filter(|(key, _)| prefixes.iter().any(|prefix| key.starts_with(prefix))));
     }
     Ok(saved)
 }
@@ -231,7 +234,7 @@ impl KeyBackup {
         name: &str,
         target: &str,
     ) -> Result<Option<String>, BackupError> {
-        let saved = saved_schemas(from).await?;
+        let saved = saved_keys(from, &[SCHEMAS_PREFIX]).await?;
         let mut warning = None;
         for part in ["key", "value"] {
             let Some(Some(versions)) = saved.get(&format!("{SCHEMAS_PREFIX}subjects/{name}-{part}")) else { continue };
@@ -314,6 +317,16 @@ impl BackupSource for KeyBackup {
         _: &'a Restore,
     ) -> BoxFuture<'a, Result<(), BackupError>> {
         self.check_empty(from).boxed()
+    }
+
+    fn saved_readers<'a>(
+        &'a self,
+        from: &'a dyn BackupReader,
+    ) -> BoxFuture<'a, Result<BTreeMap<String, Bytes>, BackupError>> {
+        Box::pin(async move {
+            let saved = saved_keys(from, &[ROUTES_PREFIX, DECLARED_PREFIX]).await?;
+            Ok(saved.into_iter().filter_map(|(key, value)| Some((key, value?))).collect())
+        })
     }
 
     fn topic_warning<'a>(
