@@ -44,12 +44,13 @@ pub mod operations {
         ListDeploymentAddresses, ListDeployments, ListGroups, ListHosts, ListInstances, ListKeys, ListLinks,
         ListLogFilters, ListLogs, ListLosses, ListMapItems, ListMapRuns, ListMetrics, ListPipelines, ListProblems,
         ListServices, ListSettingVersions, ListSupervised, ListTasks, ListTopicGroups, ListTopics, ListWorkflowWaits,
-        ListWorkflows, PrepareFiles, PublishDelayedRecords, PublishRecords, PutKey, QueryMetric, ReadRecords,
-        Rebalance, RecoverCluster, RedriveGroup, RegisterInstance, RemoveDefinition, RemoveNode, RemoveSchema,
-        RemoveSetting, RenewInstance, RenewLease, ReplaceDeadLetters, ReplaceWorkflow, ResetGroup, ResolveWorkflow,
-        RestoreBackup, RetryWorkflow, RevokeLease, RollBackDeployment, RollBackSetting, RunTransaction,
-        ScaleDeployment, SetAlertRule, SetSchema, SetSetting, SignalWorkflow, StartChaos, StartWorkflow, StepDown,
-        StopChaos, StoreFilesPart, StoreModule, TraceActor, UpdateTopic, UploadView, VerifyBackup, WatchKeys,
+        ListWorkflows, OpenCluster, PrepareFiles, PublishDelayedRecords, PublishRecords, PutKey, QueryMetric,
+        ReadRecords, Rebalance, RecoverCluster, RedriveGroup, RegisterInstance, RemoveDefinition, RemoveNode,
+        RemoveSchema, RemoveSetting, RenewInstance, RenewLease, ReplaceDeadLetters, ReplaceWorkflow, ResetGroup,
+        ResolveWorkflow, RestoreBackup, RetryWorkflow, RevokeLease, RollBackDeployment, RollBackSetting,
+        RunTransaction, ScaleDeployment, SetAlertRule, SetSchema, SetSetting, SignalWorkflow, StartChaos,
+        StartWorkflow, StepDown, StopChaos, StoreFilesPart, StoreModule, TraceActor, UpdateTopic, UploadView,
+        VerifyBackup, WatchKeys,
     };
     #[doc(inline)]
     pub use tiebeam_admin_client::api::operations::{

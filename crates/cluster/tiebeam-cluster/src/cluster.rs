@@ -311,6 +311,21 @@ impl Cluster {
         request::connect(&self.node, to)
     }
 
+    /// Answers the requests of edges and outside programs for keys, topics and workflows with `reason`. With none, serves
+    /// them again.
+    #[doc(hidden)]
+    pub fn refuse_clients(&self, reason: Option<&'static str>) {
+        *tiebeam_world::write_lock(&self.node.client_refusal) = reason;
+    }
+
+    /// Returns whether a live core names `reason` among those why it isn't ready.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_core_unready_for(&self, reason: &str) -> bool {
+        let mut cores = self.members().into_iter().filter(|member| member.live && member.role == Role::Core);
+        cores.any(|core| matches!(core.info.readiness, Readiness::NotReady(why) if why.contains(reason)))
+    }
+
     /// Installs the handler of `service` and replaces an earlier one.
     #[doc(hidden)]
     pub fn serve(&self, service: Service, handler: RequestHandler) {
@@ -750,6 +765,7 @@ impl Node {
             endpoint,
             system,
             handlers: RwLock::default(),
+            client_refusal: RwLock::default(),
             frame_handlers: RwLock::default(),
             sessions: RwLock::default(),
             view: Mutex::new(MembershipView::new(dialler)),

@@ -99,6 +99,8 @@ pub(crate) struct Node {
 
     /// The handlers of other nodes' requests.
     pub(crate) handlers: RwLock<BTreeMap<Service, RequestHandler>>,
+    /// Why only cores may use the data of this node; none if all members and programs may.
+    pub(crate) client_refusal: RwLock<Option<&'static str>>,
     /// The handlers of other nodes' frames, for services that this crate doesn't implement itself.
     pub(crate) frame_handlers: RwLock<BTreeMap<Service, FrameHandler>>,
 

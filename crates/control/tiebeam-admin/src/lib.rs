@@ -19,6 +19,7 @@ mod call;
 mod chain;
 pub mod chaos;
 mod chaos_outcomes;
+mod client_gate;
 mod cluster;
 mod connections;
 mod dispatch;
@@ -63,6 +64,7 @@ pub use access::{
 pub use acl_check::{Need, Verdict};
 pub use availability::{Availability, Outage};
 pub use call::Call;
+pub use client_gate::ClientGate;
 pub use connections::CONNECTIONS_MAX;
 pub use drain::Drain;
 pub use keys::guarded::GuardedKeys;

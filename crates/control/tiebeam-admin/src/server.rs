@@ -127,6 +127,7 @@ async fn around_all(State(ServerState(server)): State<ServerState>, mut request:
     let next = |request| spans::record(request, next);
     let drain = server.connections.drain();
     let next = |request| drain.limit(&server.availability, request, next);
+    let next = |request| server.client_gate.guard(request, next);
     let next = |request| access::adapt_to_sdks(&server.gate, request, next);
     let next = |request| access::adapter::adapt(&server.adapters, request, next);
     let next = |request| problem::describe(request, next);

@@ -15,6 +15,7 @@ use crate::access::{AccessRole, AuditLog, Gate, HostNames};
 use crate::availability::Availability;
 use crate::call::Handler;
 use crate::chaos_outcomes::CountOutcomes;
+use crate::client_gate::ClientGate;
 use crate::connections::Connections;
 use crate::drain::Drain;
 use crate::source::Source;
@@ -33,6 +34,7 @@ pub struct ServerState(pub(crate) Arc<Inner>);
 pub(crate) struct Inner {
     pub(crate) source: Arc<dyn Source>,
     pub(crate) availability: Availability,
+    pub(crate) client_gate: ClientGate,
     pub(crate) chaos_outcomes: Option<CountOutcomes>,
     pub(crate) gate: Arc<Gate>,
     pub(crate) adapters: Vec<Adapter>,
@@ -66,6 +68,7 @@ impl ServerState {
         gate.audit = AuditLog::new(Arc::clone(&source));
         Self(Arc::new(Inner {
             availability: source.availability(),
+            client_gate: source.client_gate(),
             source,
             chaos_outcomes,
             gate: Arc::new(gate),

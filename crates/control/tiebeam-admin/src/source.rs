@@ -17,6 +17,7 @@ use tiebeam_wire::NodeId;
 
 use crate::access::{AccessControl, Caller};
 use crate::availability::Availability;
+use crate::client_gate::ClientGate;
 use crate::problem::Problem;
 
 const NO_VERSION: &str = "this node keeps no cluster version";
@@ -32,6 +33,10 @@ pub trait Source: Send + Sync + 'static {
     /// Returns whether the node can serve. Default: it always can.
     fn availability(&self) -> Availability {
         Availability::default()
+    }
+    /// Returns whether the node serves clients. Default: it always does.
+    fn client_gate(&self) -> ClientGate {
+        ClientGate::default()
     }
     /// Returns the node's status.
     fn status(&self) -> NodeStatus;

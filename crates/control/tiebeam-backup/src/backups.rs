@@ -6,8 +6,9 @@ use tiebeam_admin::Operations;
 use tiebeam_api::NodeStatus;
 use tiebeam_metrics::Scrape;
 use tiebeam_subsystem::backup::BackupSource;
-use tiebeam_subsystem::{Branch, Check, Context, Subsystem, Subtree, Tree, task};
+use tiebeam_subsystem::{Branch, Check, Context, Subsystem, Subtree, Tree, Unready, task};
 
+use crate::closure;
 use crate::job::Environment;
 use crate::section::BackupSection;
 use crate::service::Service;
@@ -21,6 +22,10 @@ impl Backups {
     /// Makes the subsystem for the data of `sources`, which are restored in this order.
     #[must_use]
     pub fn new(section: &BackupSection, context: &Context, sources: Vec<Arc<dyn BackupSource>>) -> Self {
+        if section.closed_until_restored {
+            closure::close(context);
+        }
+
         let environment = Environment { section: section.clone(), context: context.clone(), sources };
         Self { service: Arc::new(Service::new(environment)) }
     }
@@ -34,6 +39,17 @@ impl fmt::Debug for Backups {
 
 impl Subsystem for Backups {
     fn supervise(&mut self, tree: &Tree) {
+        if self.service.environment().section.closed_until_restored {
+            let service = Arc::clone(&self.service);
+            tree.branch(Branch::Storage).child(task("closure", move || {
+                let service = Arc::clone(&service);
+                async move {
+                    let Environment { context, sources, .. } = service.environment();
+                    closure::follow(context, sources).await;
+                }
+            }));
+        }
+
         if !self.service.runs_jobs() {
             return;
         }
@@ -46,9 +62,14 @@ impl Subsystem for Backups {
         tree.branch(Branch::Storage).subtree(&backups);
     }
 
+    fn health(&self) -> Vec<Unready> {
+        Vec::from_iter(closure::health(&self.service.environment().context))
+    }
+
     fn checks(&self) -> Vec<Check> {
-        let kv = self.service.environment().context.kv.clone();
-        vec![crate::check::check(Arc::clone(&self.service)), crate::drill::check(kv)]
+        let context = &self.service.environment().context;
+        let jobs = crate::check::check(Arc::clone(&self.service));
+        vec![jobs, crate::drill::check(context.kv.clone()), closure::check(context)]
     }
 
     fn measure(&self, scrape: &mut Scrape) {

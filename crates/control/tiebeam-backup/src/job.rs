@@ -154,9 +154,8 @@ impl Job {
 
         let restore = |topic: Option<(String, String)>| {
             let is_drill = matches!(self.request, Request::Drill);
-            let kv = &context.kv;
             let restorer =
-                Restorer { repository, backup, topic, cluster_version, sources, claim, progress, kv, is_drill };
+                Restorer { repository, backup, topic, cluster_version, sources, claim, progress, context, is_drill };
             while_reading(&*repository.store, progress, async move { restorer.run().await }.boxed())
         };
 

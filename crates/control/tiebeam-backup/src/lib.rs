@@ -26,6 +26,7 @@ mod backups;
 mod blob;
 mod check;
 mod checkpoint;
+mod closure;
 mod drill;
 mod empty_cluster;
 mod job;

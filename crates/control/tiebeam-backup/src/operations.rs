@@ -4,7 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tiebeam_admin::{Operations, Problem};
-use tiebeam_api::operations::{CreateBackup, EndDrill, ListBackupJobs, ListBackups, RestoreBackup, VerifyBackup};
+use tiebeam_api::operations::{
+    CreateBackup, EndDrill, ListBackupJobs, ListBackups, OpenCluster, RestoreBackup, VerifyBackup,
+};
 use tiebeam_api::{BackupJobView, BackupView};
 use tiebeam_subsystem::backup::BackupError;
 use tiebeam_wire::ClusterVersion;
@@ -32,6 +34,7 @@ pub(crate) fn operations(service: &Arc<Service>) -> Operations {
         .with(move |_, request| restore(Arc::clone(&d), request))
         .with(move |_, _: ListBackupJobs| jobs(Arc::clone(&e)))
         .with_state(service, |service, _, _: EndDrill| end_drill(service))
+        .with_state(service, |service, _, _: OpenCluster| open(service))
 }
 
 async fn list(service: Arc<Service>, request: ListBackups) -> Result<Vec<BackupView>, Problem> {
@@ -93,6 +96,15 @@ async fn restore(service: Arc<Service>, request: RestoreBackup) -> Result<Backup
 async fn end_drill(service: Arc<Service>) -> Result<(), Problem> {
     let environment = service.environment();
     crate::drill::resume(&environment.context.kv, &environment.sources).await.map_err(problem)
+}
+
+async fn open(service: Arc<Service>) -> Result<(), Problem> {
+    let state = service.read().await.map_err(problem)?.state;
+    if let Some(restore) = state.restores.iter().find(|restore| restore.topic.is_none()) {
+        let reason = format!("restore of backup {} hasn't finished", restore.backup);
+        return Err(Problem::conflict(format!("{reason}; hint: wait for it, or run it again")));
+    }
+    crate::closure::open(&service.environment().context).await.map_err(problem)
 }
 
 async fn start(service: Arc<Service>, request: Request, id: String) -> Result<BackupJobView, Problem> {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use tiebeam_kv::Kv;
+use tiebeam_subsystem::Context;
 use tiebeam_subsystem::backup::{BackupError, BackupSource, Restore, RestoreScope, SavedReaders};
 
 use crate::drill::{Drill, WHAT_IS_PAUSED};
@@ -29,7 +29,7 @@ pub(crate) struct Restorer<'a> {
     pub(crate) topic: Option<(String, String)>,
     /// Whether all that acts outside the cluster stays paused afterwards.
     pub(crate) is_drill: bool,
-    pub(crate) kv: &'a Kv,
+    pub(crate) context: &'a Context,
     pub(crate) cluster_version: u32,
     pub(crate) sources: &'a [Arc<dyn BackupSource>],
     pub(crate) claim: &'a Claim,
@@ -95,6 +95,9 @@ impl Restorer<'_> {
 
         progress.report("putting the data to use");
         self.put_to_use(&readers, &restore).await?;
+        if self.topic.is_none() {
+            crate::closure::open(self.context).await?;
+        }
 
         let finish = |state: &mut State| {
             state.restores.retain(|unfinished| unfinished.id != id);
@@ -121,7 +124,7 @@ impl Restorer<'_> {
 
         if self.is_drill {
             let drill = Drill { backup: self.backup.to_owned(), restore: id, postponed: None };
-            drill.write(self.kv).await?;
+            drill.write(&self.context.kv).await?;
         }
         self.claim.update(|state| self.remember(&mut state.restores, id)).await
     }
@@ -167,7 +170,7 @@ impl Restorer<'_> {
         if self.topic.is_some() {
             return Ok(());
         }
-        let reason = match Drill::read(self.kv).await? {
+        let reason = match Drill::read(&self.context.kv).await? {
             Some(_) if !self.is_drill => "cluster is paused for a drill; hint: continue its restore with --drill",
             None if self.is_drill && restore.resumed => {
                 "restore has begun without --drill, so parts may run already; hint: begin with a new cluster"
@@ -188,7 +191,7 @@ impl Restorer<'_> {
         }
         if self.is_drill {
             let drill = Drill { backup: self.backup.to_owned(), restore: restore.id, postponed: Some(postponed) };
-            drill.write(self.kv).await?;
+            drill.write(&self.context.kv).await?;
             self.progress.warn(format!("{WHAT_IS_PAUSED}; `tiebeam backup resume` ends the drill"));
         }
         Ok(())

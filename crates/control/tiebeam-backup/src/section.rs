@@ -50,10 +50,14 @@ pub struct BackupSection {
     /// The buckets for which bindings may use the credentials of the `AWS_` variables, each as `https://HOST/BUCKET`.
     /// Other buckets are refused, because these credentials may reach the backups. This key needs no `backup.location`.
     pub binding_buckets: Vec<String>,
-    /// The key that encrypts new backups, from `tiebeam backup keygen`. Without it, backups aren't encrypted.
+    /// The key that encrypts new backups, from `tiebeam backup keygen`. Without it, backups aren't encrypted. An
+    /// empty key is refused.
     pub encryption_key: String,
     /// Earlier keys, which only decrypt existing backups.
     pub encryption_keys_previous: Vec<String>,
+    /// Whether a new cluster serves no clients until a backup is restored into it, or `tiebeam backup open` is run. Set
+    /// it on each core. This key needs no `backup.location`.
+    pub closed_until_restored: bool,
     /// Takes the place of the location in a simulation. No file or variable can set it.
     #[doc(hidden)]
     #[serde(skip)]
@@ -77,6 +81,7 @@ impl Default for BackupSection {
             binding_buckets: Vec::new(),
             encryption_key: String::new(),
             encryption_keys_previous: Vec::new(),
+            closed_until_restored: false,
             simulated: None,
         }
     }
@@ -95,7 +100,11 @@ impl fmt::Debug for BackupSection {
 impl Section for BackupSection {
     fn check(&self) -> Result<(), InvalidValue> {
         self.check_binding_buckets()?;
-        let without_backups = Self { binding_buckets: self.binding_buckets.clone(), ..Self::default() };
+        let without_backups = Self {
+            binding_buckets: self.binding_buckets.clone(),
+            closed_until_restored: self.closed_until_restored,
+            ..Self::default()
+        };
         if *self == without_backups {
             return Ok(());
         }

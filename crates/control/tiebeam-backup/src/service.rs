@@ -157,6 +157,11 @@ impl Service {
             let reason = format!("a job is running on {node}: {kind} {backup}; hint: see `tiebeam backup jobs`");
             return Err(BackupError::Refused(reason));
         }
+        if let Some(reason) = self.environment.context.client_gate.refusal()
+            && matches!(request, Request::Backup(_))
+        {
+            return Err(BackupError::Refused(format!("no backup is made: {reason}")));
+        }
         if seen.is_drill && matches!(request, Request::Backup(_)) {
             return Err(BackupError::Refused(crate::drill::NO_BACKUPS.to_owned()));
         }
@@ -203,6 +208,10 @@ impl Service {
     async fn start_if_due(&self) -> Result<(), BackupError> {
         let Environment { section, context, .. } = &self.environment;
         let seen = self.read().await?;
+        if context.client_gate.refusal().is_some() {
+            return Ok(());
+        }
+
         let now_ms = context.cluster.clock().verified_now_ms();
         if section.interval_ms > 0 && now_ms.is_some_and(|now_ms| seen.is_due(now_ms, section.interval_ms)) {
             let awaits_restore = seen.state.success_ms == 0 && self.is_empty_beside_backups().await?;
@@ -257,7 +266,8 @@ impl Service {
         let interval_ms = self.environment.section.interval_ms;
         let age_ms = self.now_ms().abs_diff(if success_ms == 0 { self.started_ms } else { success_ms });
         let awaits_restore = seen.state.attempt_ms == 0 && self.awaits_restore.load(Ordering::Relaxed);
-        self.runs_jobs() && interval_ms > 0 && !awaits_restore && !seen.is_drill && age_ms / 2 > interval_ms
+        let is_paused = seen.is_drill || self.environment.context.client_gate.refusal().is_some();
+        self.runs_jobs() && interval_ms > 0 && !awaits_restore && !is_paused && age_ms / 2 > interval_ms
     }
 
     fn now_ms(&self) -> i64 {

@@ -1,7 +1,7 @@
 use std::sync::Arc;
 
 use tiebeam_actor::System;
-use tiebeam_admin::Availability;
+use tiebeam_admin::{Availability, ClientGate};
 use tiebeam_cluster::Cluster;
 use tiebeam_declared::{CreationQueues, Kind, Store};
 use tiebeam_events::EventRecorder;
@@ -39,6 +39,8 @@ pub struct Context {
     pub aggregator: EventAggregator,
     /// Says whether the node can serve.
     pub availability: Availability,
+    /// Says whether the node serves clients, or its cluster awaits a restore.
+    pub client_gate: ClientGate,
     creations: CreationQueues,
 }
 
@@ -65,6 +67,7 @@ impl Context {
             layout,
             resources: ResourceMonitor::default(),
             availability: Availability::default(),
+            client_gate: ClientGate::default(),
             creations: CreationQueues::default(),
         }
     }

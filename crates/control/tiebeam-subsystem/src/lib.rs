@@ -38,6 +38,6 @@ pub use section::{InvalidValue, Section};
 pub use subsystem::Subsystem;
 pub use subtree::Subtree;
 pub use task::{SupervisedTask, task, try_task, uninterrupted};
-pub use tiebeam_admin::{Availability, Outage};
+pub use tiebeam_admin::{Availability, ClientGate, Outage};
 pub use tree::{Branch, Tree};
 pub use unready::Unready;

@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use clap::{Args, Subcommand};
-use tiebeam_api::operations::{CreateBackup, EndDrill, ListBackupJobs, ListBackups, RestoreBackup, VerifyBackup};
+use tiebeam_api::operations::{
+    CreateBackup, EndDrill, ListBackupJobs, ListBackups, OpenCluster, RestoreBackup, VerifyBackup,
+};
 use tiebeam_api::{BackupJobStatus, BackupJobView, BackupView};
 
 use crate::http::{self, Node};
@@ -67,6 +69,9 @@ enum BackupCommand {
     /// End a drill, so that the restored cluster does the work of the original. Bridges are resumed one by one.
     #[command(after_help = "Example: tiebeam backup resume")]
     Resume,
+    /// Open a cluster that backup.closed_until_restored holds closed, without a restore.
+    #[command(after_help = "Example: tiebeam backup open")]
+    Open,
     /// Print the cluster's last backups, verifications and restores, with their progress or outcome.
     #[command(after_help = "Example: tiebeam backup jobs")]
     Jobs,
@@ -100,6 +105,11 @@ fn execute(node: &Node, command: BackupCommand, output: Output) -> Result<()> {
         BackupCommand::Resume => {
             node.send(EndDrill::new())?;
             writeln!(std::io::stderr(), "drill has ended; bridges stay paused until `tiebeam bridge resume NAME`")?;
+            return Ok(());
+        }
+        BackupCommand::Open => {
+            node.send(OpenCluster::new())?;
+            writeln!(std::io::stderr(), "cluster is open to clients")?;
             return Ok(());
         }
         BackupCommand::Restore { id, topic, target, drill } => {

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::{BoxFuture, join_all};
 use tiebeam_admin::{
-    AccessControl, AccessRules, Availability, Caller, Drain, KeyAccess, Outage, Problem, Remote, Source,
+    AccessControl, AccessRules, Availability, Caller, ClientGate, Drain, KeyAccess, Outage, Problem, Remote, Source,
 };
 use tiebeam_api::operation::Audit;
 use tiebeam_api::problems::ProblemList;
@@ -440,6 +440,10 @@ impl Source for AdminBackend {
 
     fn availability(&self) -> Availability {
         self.context().availability.clone()
+    }
+
+    fn client_gate(&self) -> ClientGate {
+        self.context().client_gate.clone()
     }
 
     fn fresh_problems(&self) -> BoxFuture<'_, ProblemList> {

@@ -1,12 +1,14 @@
 //! Tests `tiebeam backup` against real nodes, with a directory as the repository.
 
-use std::io::Write as _;
+use std::io::{Read as _, Write as _};
+use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use std::time::Duration;
 
 use tiebeam_api::{BackupJobView, BackupView};
 use tiebeam_node::wire::Role;
-use tiebeam_testkit::{Site, Wait};
+use tiebeam_testkit::{NodeFile, Site, Wait, http_request};
 
 use crate::EXE;
 use crate::cluster::Cluster;
@@ -367,4 +369,64 @@ fn restored_topic_repeats_records_only_for_the_route_that_was_to_get_them() {
         WAIT.block_until("the new record arrives", || cluster.records(topic).contains("new"));
         assert_eq!(cluster.records(topic).lines().count(), count, "{topic}");
     }
+}
+
+const CLOSED: &str = "closed_until_restored = true\n";
+
+#[test]
+fn closed_cluster_serves_no_client_until_it_is_restored_and_stays_open_afterwards() {
+    let repository = tempfile::tempdir().unwrap();
+    let id = Cluster::for_backups(repository.path(), "").fill_and_back_up();
+    let mut new = Cluster::new(1, 1).start_with_repository(repository.path(), CLOSED);
+    new.start_node(1, "");
+    let is_closed = |node: &NodeFile| http_request(node.http, "GET /api/health", "", "").contains("closed to clients");
+    WAIT.block_until("both nodes are closed", || is_closed(new.core()) && is_closed(new.edge()));
+    WAIT.block_until("the closure is a problem", || new.core().tiebeam(&["qa"]).1.contains("tiebeam backup open"));
+
+    let put = |node: &NodeFile| http_request(node.http, "PUT /api/kv/early", "", "order");
+    for answer in [put(new.core()), put(new.edge())] {
+        assert!(!answer.starts_with("HTTP/1.1 2") && answer.contains("closed to clients"), "{answer}");
+    }
+    new.assert_refused(&["backup", "create"], "closed to clients");
+    new.run_once(&["topic", "list"]);
+
+    new.run_once(&["backup", "restore", &id]);
+    assert_eq!(new.run_once(&["kv", "get", "greeting"]), "hello");
+    WAIT.block_until("the edge is open", || !is_closed(new.edge()) && put(new.edge()).starts_with("HTTP/1.1 2"));
+
+    let new = new.restart(repository.path(), CLOSED, |_| {});
+    new.core().run_ok(&["kv", "put", "greeting", "again"]);
+}
+
+#[test]
+fn closed_cluster_answers_no_kafka_client_through_a_restart_until_it_is_opened() {
+    /// `ApiVersions` in version 0, without the name of a client.
+    const REQUEST: [u8; 14] = [0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 1, 255, 255];
+    let repository = tempfile::tempdir().unwrap();
+    let cluster = Cluster::new(1, 0);
+    let kafka = cluster.site.node(9, Role::Core).http;
+    let sections = format!("{CLOSED}[kafka]\nlisten = '{kafka}'\n");
+    let cluster = cluster.start_with_repository(repository.path(), &sections);
+    cluster.until_printed(&["qa"], "closed to clients");
+    let cluster = cluster.restart(repository.path(), &sections, |_| {});
+
+    let mut client = TcpStream::connect(kafka).unwrap();
+    client.write_all(&REQUEST).unwrap();
+    client.set_read_timeout(Some(Duration::from_secs(2))).unwrap();
+    assert!(client.read_exact(&mut [0; 4]).is_err());
+
+    cluster.run_once(&["backup", "open"]);
+    client.set_read_timeout(Some(Duration::from_secs(120))).unwrap();
+    client.read_exact(&mut [0; 4]).unwrap();
+}
+
+#[test]
+fn cluster_with_data_is_not_closed() {
+    let repository = tempfile::tempdir().unwrap();
+    let cluster = Cluster::for_backups(repository.path(), "");
+    cluster.core().run_ok(&["kv", "put", "greeting", "hello"]);
+
+    let cluster = cluster.restart(repository.path(), CLOSED, |_| {});
+    cluster.core().run_ok(&["kv", "put", "greeting", "again"]);
+    assert_eq!(cluster.run_once(&["kv", "get", "greeting"]), "again");
 }

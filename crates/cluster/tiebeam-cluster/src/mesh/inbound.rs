@@ -22,6 +22,9 @@ use crate::{lanes, links, traced};
 /// The other two refuse it themselves, because they detect a second founding by its requests.
 const SERVICES_FOR_FOREIGN_CORES: [Service; 4] = [Service::ADMIN, Service::RECOVERY, Service::RAFT, Service::GROUP];
 
+/// The services through which clients use the cluster's data.
+const DATA_SERVICES: [Service; 4] = [Service::GROUP, Service::TOPICS, Service::WORKFLOW, Service::PASS];
+
 /// Creates the handler for the requests and frames of `peer`.
 pub(super) fn inbound_handler(node: &Arc<Node>, peer: &Peer) -> Arc<InboundHandler> {
     let identity = PeerIdentity {
@@ -61,6 +64,14 @@ impl tiebeam_net::Handler for InboundHandler {
             );
             let reason = "the two cores have the data of different clusters".to_owned();
             return std::future::ready(Err(Declined::Failed(reason))).boxed();
+        }
+
+        if self.identity.role != tiebeam_wire::Role::Core
+            && DATA_SERVICES.contains(&service)
+            && let Some(reason) = *tiebeam_world::read_lock(&self.node.client_refusal)
+        {
+            tracing::debug!(peer = %self.identity.node, %service, reason, "request refused: clients aren't served");
+            return std::future::ready(Err(Declined::Failed(reason.to_owned()))).boxed();
         }
 
         let Some(handler) = self.node.handler(service) else {

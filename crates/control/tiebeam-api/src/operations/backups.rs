@@ -62,6 +62,13 @@ crate::operations! {
         role: Administrator,
     }
 
+    /// Opens a cluster that `backup.closed_until_restored` holds closed, without a restore.
+    ///
+    /// An open cluster stays as it is. The status is 409 while a restore of everything hasn't finished.
+    OpenCluster: DELETE "/api/backup-closure" -> NoContent {
+        role: Administrator,
+    }
+
     /// Returns the cluster's last 50 backups, verifications and restores with their progress, the newest first.
     ListBackupJobs: GET "/api/backup-jobs" -> Json<Vec<BackupJobView>> {
         role: Viewer,

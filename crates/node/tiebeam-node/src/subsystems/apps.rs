@@ -130,6 +130,8 @@ impl App {
     /// Starts the application, until that succeeds. After a restart of its supervisor there is nothing to do, because
     /// the supervisor has restarted the application's children.
     async fn start(self: Arc<Self>) {
+        self.handle.context.client_gate.opened().await;
+
         let name = self.application.name();
         let mut retry = Retry::default();
         while !matches!(*lock(&self.progress), Progress::Started) {

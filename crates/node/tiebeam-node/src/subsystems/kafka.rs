@@ -17,7 +17,9 @@ use tiebeam_kafka::{
 };
 use tiebeam_metrics::Scrape;
 use tiebeam_rights::Rights;
-use tiebeam_subsystem::{Availability, Branch, Check, InvalidValue, Section, Subsystem, Subtree, Tree, task};
+use tiebeam_subsystem::{
+    Availability, Branch, Check, ClientGate, InvalidValue, Section, Subsystem, Subtree, Tree, task,
+};
 use tiebeam_topic_host::PARTITIONS_MAX;
 
 use super::cluster_events::AuditEvents;
@@ -198,6 +200,7 @@ pub(crate) struct Kafka {
     /// Empty once the tree has them. They own the socket.
     parts: Vec<Part>,
     availability: Availability,
+    client_gate: ClientGate,
     /// None if clients must sign in.
     open: Option<OpenListener>,
 }
@@ -234,7 +237,8 @@ impl Kafka {
             address: server.address(),
             rights: handle.rights.clone(),
         });
-        Self { server, parts, availability: handle.context.availability.clone(), open }
+        let availability = handle.context.availability.clone();
+        Self { server, parts, availability, client_gate: handle.context.client_gate.clone(), open }
     }
 
     pub(crate) fn set_replica_admin(&self, admin: Arc<dyn ReplicaAdmin>) {
@@ -251,7 +255,16 @@ impl Subsystem for Kafka {
         // The groups and the socket outlive these processes. Only a restart of the listener closes connections.
         let kafka = Subtree::new("kafka", Strategy::OneForOne);
         for (name, run) in self.parts.drain(..) {
-            kafka.child(task(name, run));
+            // Clients that connect to a closed node wait for their first answer, and try again after their timeout.
+            let gate = self.client_gate.clone();
+            kafka.child(task(name, move || {
+                let gate = gate.clone();
+                let part = run();
+                async move {
+                    gate.opened().await;
+                    part.await;
+                }
+            }));
         }
         let availability = self.availability.clone();
         let withdrawal = self.server.withdrawal();
