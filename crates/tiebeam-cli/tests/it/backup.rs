@@ -356,12 +356,12 @@ fn restored_topic_repeats_records_only_for_the_route_that_was_to_get_them() {
     let job: BackupJobView =
         serde_json::from_str(&cluster.run_once(&["backup", "create", "--output", "json"])).unwrap();
 
-    cluster.run_once(&["route", "delete", "replaced", "--yes"]);
+    cluster.run_once(&["route", "delete", "replaced"]);
     add_route("replaced", "");
     add_route("later", "");
     cluster.run_once(&["topic", "delete", "orders"]);
     let printed = cluster.run_once(&["backup", "restore", &job.backup, "--topic", "orders"]);
-    assert!(printed.contains("gets none of the restored records"), "{printed}");
+    assert!(printed.contains("get none of the restored records"), "{printed}");
 
     cluster.run_once(&["route", "resume", "kept"]);
     assert_eq!(produce("new"), 0);

@@ -42,7 +42,6 @@ fn route_reports_the_backlog_that_another_source_or_its_deletion_drops() {
     let cluster = Cluster::with_orders();
     let route = |source| format!("name = 'ship'\npaused = true\nfrom.topic = '{source}'\nto.topic = 'copies'");
     cluster.publish_lines("orders", "before the route\n");
-    cluster.apply_text("route", &route("copies").replace("to.topic = 'copies'", "to.topic = 'returns'"));
     assert!(!cluster.apply_text("route", &route("orders")).contains("warning"));
 
     cluster.publish_lines("orders", "a\nb\nc\n");
@@ -50,7 +49,7 @@ fn route_reports_the_backlog_that_another_source_or_its_deletion_drops() {
     assert!(printed.contains("route ship was changed, and leaves 3 records of orders unfinished"), "{printed}");
 
     cluster.publish_lines("returns", "d\ne\n");
-    cluster.expect(&["route", "delete", "ship", "--yes"], 0, "leaves 2 records of returns unfinished");
+    cluster.expect(&["route", "delete", "ship"], 0, "leaves 2 records of returns unfinished");
     let expected = json!([
         ["route ship was changed", "orders", [{ "first": 1, "last": 3 }]],
         ["route ship was deleted", "returns", [{ "first": 0, "last": 1 }]],
@@ -65,7 +64,7 @@ fn deleted_queue_reports_its_unfinished_jobs() {
     cluster.publish_lines("orders", "a\nb\nc\n");
     cluster.core().run_ok(&["queue", "take", "orders", "pack"]);
 
-    cluster.expect(&["queue", "delete", "orders", "pack", "--yes"], 0, "leaves 3 records of orders unfinished");
+    cluster.expect(&["queue", "delete", "orders", "pack"], 0, "leaves 3 records of orders unfinished");
     assert_eq!(cluster.reported_losses(), json!([["queue pack was deleted", "orders", [{ "first": 0, "last": 2 }]]]));
 }
 
@@ -76,8 +75,8 @@ fn deleted_schedule_reports_the_rest_of_its_backfill() {
     std::fs::write(&definition, "StartAt: A\nStates:\n  A: {Type: Wait, Seconds: 3600, End: true}\n").unwrap();
     cluster.core().run_ok(&["workflow", "deploy", definition.to_str().unwrap()]);
     cluster.apply_text("schedule", "name = 'daily'\nworkflow = 'waits'\ncron = '0 0 * * *'");
-    cluster.core().run_ok(&["schedule", "backfill", "daily", "--from", "10d"]);
+    cluster.core().run_ok(&["schedule", "backfill", "daily", "--from", "2026-01-01", "--until", "2026-01-11"]);
 
-    cluster.expect(&["schedule", "delete", "daily", "--yes"], 0, "runs that were due");
+    cluster.expect(&["schedule", "delete", "daily"], 0, "runs that were due");
     cluster.until_printed(&["events", "--kind", "schedule.run-skipped"], "the schedule was deleted");
 }

@@ -60,6 +60,7 @@ impl Positions {
         topic: &TopicMeta,
     ) -> Result<(), BackupError> {
         let name = &topic.name;
+        let mut at_end = Vec::new();
         for (group, position) in self.new_readers(&saved.name, name) {
             tracing::debug!(topic = name, group, ?position, "saved offsets aren't those of this reader");
             let failed = |reason| BackupError::Failed(format!("group {group} of topic {name} can't be set: {reason}"));
@@ -76,13 +77,15 @@ impl Positions {
                 let committed = node.topics().commit_offset(partition, group, None, offset, COMMIT_TIMEOUT).await;
                 committed.map_err(|error| failed(error_chain(&error)))?;
             }
+            at_end.extend((position == Position::End).then_some(group));
+        }
 
-            if position == Position::End {
-                from.warn(format!(
-                    "{group} didn't read topic {name} when the backup was made, so it gets none of the restored \
-                     records; hint: to send them, pause it and run tiebeam group reset {name} {group}"
-                ));
-            }
+        if !at_end.is_empty() {
+            from.warn(format!(
+                "topic {name} wasn't their source when the backup was made, so these readers get none of the restored \
+                 records: {}; hint: to send them, pause the reader and run tiebeam group reset",
+                at_end.join(", ")
+            ));
         }
         Ok(())
     }

@@ -11,6 +11,7 @@ use tiebeam_world::error_chain;
 use super::error::QueueError;
 use super::source::{QUERY_TIMEOUT, Source, ask_each};
 use super::{JobCounts, Queue};
+use crate::Offset;
 use crate::Topics;
 use crate::catalog::TopicError;
 use crate::partition::{Definition, Summaries, redriven_queue};
