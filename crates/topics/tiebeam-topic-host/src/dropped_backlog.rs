@@ -75,14 +75,8 @@ impl DroppedBacklog {
         let warning = self.warning(cause)?;
         tracing::warn!(warning, "backlog of a reader is dropped");
 
-        let store = async |mut loss: LossView| {
-            loss.cause = Some(cause.to_owned());
-            let event = Event::new(LossView::EVENT).correlation(&loss.topic).data(&loss);
-            if !matches!(tiebeam_world::timeout(STORE_TIMEOUT, events.store_system(event)).await, Ok(Ok(()))) {
-                tracing::warn!(loss.topic, loss.partition, loss.records, cause, "event of a loss isn't stored yet");
-            }
-        };
-        join_all(self.losses.into_iter().map(store).collect::<Vec<_>>()).await;
+        let stores: Vec<_> = self.losses.into_iter().map(|loss| store_event(events, loss, cause)).collect();
+        join_all(stores).await;
         Some(warning)
     }
 
@@ -119,6 +113,14 @@ impl DroppedBacklog {
             names.join(", "),
             LossView::EVENT
         ))
+    }
+}
+
+async fn store_event(events: &EventRecorder, mut loss: LossView, cause: &str) {
+    loss.cause = Some(cause.to_owned());
+    let event = Event::new(LossView::EVENT).correlation(&loss.topic).data(&loss);
+    if !matches!(tiebeam_world::timeout(STORE_TIMEOUT, events.store_system(event)).await, Ok(Ok(()))) {
+        tracing::warn!(loss.topic, loss.partition, loss.records, cause, "event of a loss isn't stored yet");
     }
 }
 

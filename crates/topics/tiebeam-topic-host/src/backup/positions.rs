@@ -63,14 +63,16 @@ impl Positions {
         let mut at_end = Vec::new();
         for (group, position) in self.new_readers(&saved.name, name) {
             tracing::debug!(topic = name, group, ?position, "saved offsets aren't those of this reader");
-            let failed = |reason| BackupError::Failed(format!("group {group} of topic {name} can't be set: {reason}"));
+            let failed =
+                |reason: String| BackupError::Failed(format!("group {group} of topic {name} can't be set: {reason}"));
 
             let offsets: Vec<Offset> = match position {
                 Position::Beginning => saved.partitions.iter().map(|partition| partition.start).collect(),
                 Position::End => saved.partitions.iter().map(|partition| partition.end).collect(),
                 Position::Since(at_ms) => {
                     let numbers = (0..).take(topic.partitions.len()).collect();
-                    cursor_at(node.topics(), topic, numbers, at_ms).await.map_err(failed)?.0.into_values().collect()
+                    let cursor = cursor_at(node.topics(), topic, numbers, at_ms).await;
+                    cursor.map_err(|error| failed(error.to_string()))?.0.into_values().collect()
                 }
             };
             for (partition, offset) in topic.partitions.iter().zip(offsets) {
