@@ -44,10 +44,8 @@ impl Operator {
             for (partition, record) in &page.records {
                 let item = self.client.item(record)?;
                 let location = Location { topic, partition: *partition, offset: record.offset.get() };
-                let is_new = self.client.ledger().locate(self.client.now(), item, location);
-                if is_new {
-                    self.confirm_copy(item, topic, record);
-                }
+                self.client.ledger().locate(self.client.now(), item, location);
+                self.confirm_copy(item, location, record);
                 items.insert(item);
             }
             if page.next == cursor {
@@ -57,14 +55,17 @@ impl Operator {
         }
     }
 
-    /// Counts a record that a route has published to `topic` as the confirmation of its original.
-    fn confirm_copy(&self, item: Item, topic: usize, record: &Record) {
+    /// Counts a record that a route has published at `location` as the confirmation of its original.
+    fn confirm_copy(&self, item: Item, location: Location, record: &Record) {
         let value = record.value.as_deref().unwrap_or_default();
         let Ok(RoutedValue { origin: (partition, offset) }) = serde_json::from_slice(value) else { return };
+        if !lock(&self.client.shared.copies).insert((location, item)) {
+            return;
+        }
 
         let age_ms = self.client.handle.cluster().clock().now_ms() - record.timestamp_ms;
         let at = Time(self.client.now().0.saturating_add_signed(-age_ms * 1_000_000));
-        self.client.confirm(at, item, Location { topic: topic - 1, partition, offset });
+        self.client.confirm(at, item, Location { topic: location.topic - 1, partition, offset });
     }
 
     /// Deletes the records of a link's source, once the ledger knows their offsets.

@@ -34,6 +34,8 @@ const KEYS: usize = 5;
 pub(super) struct Shared {
     pub(super) ledger: Mutex<Ledger>,
     pub(super) confirmations: Mutex<Confirmations>,
+    /// The records of routes that were counted as confirmations. A topic is read many times.
+    pub(super) copies: Mutex<BTreeSet<(Location, Item)>>,
     pub(super) service: Mutex<Service>,
     /// The indexes of the links that aren't paused.
     pub(super) running: Mutex<BTreeSet<usize>>,

@@ -94,15 +94,13 @@ impl Ledger {
         self.locate(now, item, location);
     }
 
-    /// Records where an item is stored. Returns whether that is news.
-    pub(super) fn locate(&mut self, now: Time, item: Item, location: Location) -> bool {
+    /// Records where an item is stored.
+    pub(super) fn locate(&mut self, now: Time, item: Item, location: Location) {
         let entry = self.entries.entry(item).or_default();
-        let is_new = entry.locations.insert(location);
-        if is_new {
+        if entry.locations.insert(location) {
             entry.is_reported |= self.reported.contains(&location);
             entry.trail.push((now, format!("is at {location}")));
         }
-        is_new
     }
 
     /// Records that an item has reached the service.

@@ -6,7 +6,7 @@ use anyhow::Context as _;
 use tiebeam_admin_client::operations::{GetRoute, RedriveRoute};
 use tiebeam_workflow::{InstanceFilter, Replacement, Status, Workflows};
 
-use super::link::{Link, Reader};
+use super::link::{Link, LinkKind, Reader};
 use super::operator::Operator;
 use super::tasks::Input;
 use super::workflows::signalled_id;
@@ -28,7 +28,8 @@ impl Remedy {
             _ if input.is_malformed => Self::Replace,
             // A replacement wouldn't get the signal that a consumer has sent.
             0 if matches!(input.link.reader(), Reader::Route) => Self::Replace,
-            2 => Self::Redrive,
+            // Only definitions can be redriven.
+            2 if !matches!(input.link.kind, LinkKind::Workflow | LinkKind::RustFamily) => Self::Redrive,
             _ => Self::Retry,
         }
     }
