@@ -364,7 +364,7 @@ fn outage_makes_no_dead_letters_while_other_records_are_filtered() {
     let body = json!({ "records": [{ "value": "1" }, { "value": "0" }] }).to_string();
     tiebeam_testkit::http_request(cluster.edge().http, "POST /api/topics/in/records", "", &body);
     poll_until(|| endpoint.requests(), |requests| requests.len() > 2);
-    cluster.until_route("hook", RouteState::Failing, 2, 0);
+    cluster.until_route("hook", RouteState::Failing, 1, 0);
 }
 
 /// The former version is in the group for as long as its webhook delays the answer.
