@@ -56,7 +56,7 @@ async fn delayed_record_that_is_refused_during_the_backup_is_in_it() {
 
     let halt = SettingChanges::new().set("retention.bytes", 1 << 20).set("when.full", "halt");
     topics.update("reminders").settings(halt).await.unwrap();
-    let fill = async || topics.publish("reminders", vec![b'x'; 100_000]).await;
+    let fill = async || topics.publish("reminders", Record::new(vec![b'x'; 100_000])).await;
     until("the topic halts", async || matches!(fill().await, Err(PublishError::Full { .. }))).await;
 
     let large = Record::new(vec![7; 2_000]);
