@@ -27,6 +27,9 @@ const IDLE_COMMIT_DELAY: Duration = Duration::from_millis(5);
 /// How often a worker whose offset stands still asks whether an operator has ended the wait.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
+/// How often a worker whose commit has no answer looks whether its node knows of a recovery.
+const RECOVERY_POLL_INTERVAL: Duration = Duration::from_millis(50);
+
 /// How long a partition may take to answer. Longer than a failover takes.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(15);
 
@@ -257,6 +260,7 @@ impl Store<'_> {
 
         let answer = tokio::select! {
             biased;
+            () = self.until_recovered() => return Err(WorkerError::Recovered),
             answer = answered => answer,
             _ = topics.wait_until_deleted(&self.source.topic, route.group) => {
                 return Err(WorkerError::Deleted(self.source.topic.clone()));
@@ -267,6 +271,15 @@ impl Store<'_> {
             CommitReply::Committed => Ok(next),
             CommitReply::Conflict { offset } => Err(WorkerError::Conflict { committed: offset, here: expected }),
             CommitReply::Invalid { reason } => Err(WorkerError::Refused(reason)),
+        }
+    }
+
+    /// Waits until this node learns of a recovery. A commit that is repeated after it would count for other records.
+    async fn until_recovered(self) {
+        let topics = &self.context.topics;
+        let known = topics.recovery_epoch();
+        while topics.recovery_epoch() <= known {
+            tiebeam_world::sleep(RECOVERY_POLL_INTERVAL).await;
         }
     }
 }
