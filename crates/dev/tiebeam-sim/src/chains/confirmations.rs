@@ -25,6 +25,8 @@ pub(super) struct Repetition {
 pub(super) struct Confirmations {
     /// The time of each record's latest confirmation. The item is part of the key, since a restore reuses offsets.
     latest: BTreeMap<(Location, Item), Time>,
+    /// The time at which a record has become a dead letter.
+    refused: BTreeMap<(Location, Item), Time>,
     faults: Vec<Range<Time>>,
 }
 
@@ -39,13 +41,19 @@ impl Confirmations {
         }
     }
 
+    /// Records that a link makes a dead letter. After a fault, both the letter and the record itself may come again.
+    pub(super) fn refuse(&mut self, now: Time, item: Item, source_location: Location) {
+        self.refused.insert((source_location, item), now);
+    }
+
     /// Records that a link has finished the record at `source_location`. The time `at` may lie in the past.
     pub(super) fn confirm(&mut self, at: Time, item: Item, source_location: Location) -> Result<(), Repetition> {
         let Some(other) = self.latest.insert((source_location, item), at) else { return Ok(()) };
         let first = other.min(at);
         let second = other.max(at);
 
-        let is_excused = self.faults.iter().any(|fault| fault.start <= second && first < fault.end);
+        let since = self.refused.remove(&(source_location, item)).unwrap_or(first);
+        let is_excused = self.faults.iter().any(|fault| fault.start <= second && since < fault.end);
         if is_excused { Ok(()) } else { Err(Repetition { item, source_location, first, second }) }
     }
 }
@@ -73,6 +81,17 @@ mod tests {
         assert!(may_repeat(14, 30));
         assert!(!may_repeat(1, 9));
         assert!(!may_repeat(15, 30));
+    }
+
+    #[test]
+    fn fault_after_a_refusal_excuses_one_repetition() {
+        let mut confirmations = Confirmations::default();
+        confirmations.refuse(Time(0), ITEM, LOCATION);
+        confirmations.begin_fault(Time(1));
+        confirmations.end_fault(Time(2));
+
+        let confirmed = [10, 11, 12].map(|second| confirmations.confirm(Time(second * SECOND), ITEM, LOCATION).is_ok());
+        assert_eq!(confirmed, [true, true, false]);
     }
 
     #[test]

@@ -11,6 +11,7 @@ use tiebeam_topics::batch::Record;
 use tiebeam_topics::consumer::ProcessError;
 use tiebeam_topics::group::{ConsumeOptions, Delivery, PermanentError};
 use tiebeam_topics::queue::{Job, WorkOptions};
+use tiebeam_world::lock;
 
 use super::client::{BUSY_TIME, Client, copy};
 use super::ledger::{Item, Location};
@@ -87,7 +88,10 @@ async fn handle(client: Client, link: Link, partition: u32, received: Record, ke
     if link.has_workflows() {
         workflows::start_and_signal(&client, link, item).await?;
     } else {
-        client.approve(link, item).map_err(PermanentError::new)?;
+        if let Err(error) = client.approve(link, item) {
+            lock(&client.shared.confirmations).refuse(client.now(), item, source);
+            return Err(PermanentError::new(error).into());
+        }
         forward(&client, link, item, &key).await?;
     }
 
