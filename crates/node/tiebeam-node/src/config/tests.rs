@@ -255,7 +255,7 @@ fn credentials_of_collectors_are_checked_and_never_shown() {
     for (values, expected) in [
         ([(url, "ftp://ada:sesame@otel"), (headers, "")], "traces.otlp is \"(secret)\": expected a URL"),
         ([(url, "http://otel"), (headers, "Bearer sesame")], "otlp_headers.traces: expected a string"),
-        ([(url, "http://otel"), (headers, "Key: sesame=")], "otlp_headers.traces is \"(secret)\": expected names"),
+        ([(url, "http://otel"), (headers, "Key: sesame=a")], "otlp_headers.traces is \"(secret)\": expected names"),
         ([(url, ""), (headers, "Key=sesame")], "traces.otlp names no collector"),
     ] {
         let error = parse(VALID, &values).unwrap_err();
