@@ -225,12 +225,6 @@ pub trait Catalog: Send + Sync + 'static {
     fn schemas(&self) -> Schemas {
         Schemas::default()
     }
-
-    /// Returns the number of the present epoch if a recovery has begun it, as far as this node knows. Default: none.
-    #[doc(hidden)]
-    fn recovery_epoch(&self) -> Option<u64> {
-        None
-    }
 }
 
 /// A topic to be created.

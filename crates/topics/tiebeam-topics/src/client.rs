@@ -141,11 +141,6 @@ impl Topics {
         self.inner.admin.schemas()
     }
 
-    /// Returns a number that grows when this node learns of a recovery, after which partitions reuse offsets.
-    pub(crate) fn recovery_epoch(&self) -> Option<u64> {
-        self.inner.admin.recovery_epoch()
-    }
-
     /// Returns all topics in the order of their names, except the [topics of events](crate::catalog::is_event_topic)
     /// and those with the files of deployments.
     ///

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use tiebeam_kv::{EpochCause, KvError};
+use tiebeam_kv::KvError;
 use tiebeam_topics::catalog::{
     self, CatalogError, Mode, NewTopic, PartitionMeta, Retention, TopicAdmin, TopicEntry, TopicError, TopicMeta,
 };
@@ -52,11 +52,6 @@ impl catalog::Catalog for Catalog {
 
     fn schemas(&self) -> tiebeam_topics::schema::Schemas {
         self.schemas.clone()
-    }
-
-    fn recovery_epoch(&self) -> Option<u64> {
-        let epoch = self.kv().known_epoch()?;
-        (epoch.cause == EpochCause::Recovery).then_some(epoch.number)
     }
 }
 

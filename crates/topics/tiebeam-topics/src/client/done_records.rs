@@ -45,6 +45,11 @@ impl Topics {
         self.ask_about_done(partition, &DoneQuery::Ranges { consumer: consumer.to_owned() }).await
     }
 
+    /// Returns the number that a commit must name for the records that are read from now on.
+    pub(crate) async fn generation(&self, partition: &PartitionMeta) -> Result<u64, CommitError> {
+        self.ask_about_done(partition, &DoneQuery::Generation).await
+    }
+
     /// Returns the lags in a partition that has `extent`. If it doesn't answer, done records count as open.
     pub(crate) async fn lags<'a>(&self, partition: &PartitionMeta, extent: &'a Extent) -> Lags<'a> {
         let mut lags = Lags { extent, with_done_records: BTreeMap::new() };

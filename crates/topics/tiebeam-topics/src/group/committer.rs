@@ -27,9 +27,6 @@ const IDLE_COMMIT_DELAY: Duration = Duration::from_millis(5);
 /// How often a worker whose offset stands still asks whether an operator has ended the wait.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
-/// How often a worker whose commit has no answer looks whether its node knows of a recovery.
-const RECOVERY_POLL_INTERVAL: Duration = Duration::from_millis(50);
-
 /// How long a partition may take to answer. Longer than a failover takes.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(15);
 
@@ -41,8 +38,6 @@ const UNCOMMITTED_MAX: u64 = 100_000;
 pub(super) struct Committer<'a> {
     store: Store<'a>,
     committed: Offset,
-    /// Whether the cluster's version lets the partition keep done records beyond the offset.
-    keeps_done: bool,
     schedule: CommitSchedule,
     /// The first open record, and when the partition is asked about it if it stays the first.
     poll: Option<(Offset, Instant)>,
@@ -61,13 +56,40 @@ struct Stored {
     offset: Option<Offset>,
     done: OffsetRanges,
     keeps_done: bool,
+    generation: u64,
+}
+
+impl Stored {
+    async fn read(context: &Context, source: &Source) -> Result<Self, WorkerError> {
+        let Source { meta, consumer, .. } = source;
+        let topics = &context.topics;
+        // It is read first, so that a recovery between the queries shows later.
+        let generation = topics.generation(meta).await?;
+
+        let query = Query::Consumer { consumer: consumer.clone() }.encode();
+        let answer = topics.inner.client.query(&meta.route(), &query, ANSWER_TIMEOUT).await?;
+        let offset = match QueryReply::decode(&answer)? {
+            QueryReply::Consumer(Some(found)) if !found.state.is_empty() => return Err(WorkerError::Stateful),
+            QueryReply::Consumer(found) => found.map(|found| found.offset),
+            other => return Err(WorkerError::Unexpected(format!("{other:?}"))),
+        };
+        if tiebeam_world::mutation("forget-done-records") {
+            return Ok(Self { offset, done: OffsetRanges::default(), keeps_done: false, generation });
+        }
+
+        let done = topics.done_records(meta, consumer).await?;
+        // If the version isn't known now, a poll asks again as soon as a record waits.
+        let version = topics.cluster_version(ANSWER_TIMEOUT).await;
+        let keeps_done = version.is_ok_and(|version| version >= ClusterVersion::V5);
+        Ok(Self { offset, done, keeps_done, generation })
+    }
 }
 
 impl<'a> Committer<'a> {
     /// Finds the offset at which the worker begins. Also returns the records beyond it that are done.
     pub(super) async fn open(context: &'a Context, source: &'a Source) -> Result<(Self, OffsetRanges), WorkerError> {
-        let store = Store { context, source };
-        let Stored { offset, done, keeps_done } = store.read().await?;
+        let Stored { offset, done, keeps_done, generation } = Stored::read(context, source).await?;
+        let store = Store { context, source, keeps_done, generation };
         let committed = match offset {
             Some(offset) => offset,
             None => store.commit_start().await?,
@@ -78,7 +100,7 @@ impl<'a> Committer<'a> {
         );
 
         let schedule = CommitSchedule::new();
-        Ok((Self { store, committed, keeps_done, schedule, poll: None, request: None }, done))
+        Ok((Self { store, committed, schedule, poll: None, request: None }, done))
     }
 
     pub(super) const fn committed(&self) -> Offset {
@@ -91,7 +113,7 @@ impl<'a> Committer<'a> {
 
     /// Returns whether more records may be read, so that few of them could come again.
     pub(super) fn has_room(&self, progress: &Progress) -> bool {
-        self.keeps_done || progress.next_read().since(progress.first_open()) < UNCOMMITTED_MAX
+        self.store.keeps_done || progress.next_read().since(progress.first_open()) < UNCOMMITTED_MAX
     }
 
     /// Begins a poll or a commit if one is due. Otherwise returns when one will be.
@@ -119,7 +141,7 @@ impl<'a> Committer<'a> {
             return;
         }
 
-        let done = if self.keeps_done { progress.take_uncommitted() } else { OffsetRanges::default() };
+        let done = if self.store.keeps_done { progress.take_uncommitted() } else { OffsetRanges::default() };
         let commit = self.store.commit(self.committed, progress.first_open(), done);
         self.request = Some(commit.map(|committed| committed.map(Answer::Committed)).boxed());
         self.schedule.next = now + COMMIT_INTERVAL;
@@ -135,13 +157,18 @@ impl<'a> Committer<'a> {
         match answer? {
             Answer::Committed(offset) => self.committed = offset,
             Answer::Missing => self.poll = None,
-            Answer::Polled(Stored { offset, done, keeps_done }) => {
+            Answer::Polled(Stored { offset, done, keeps_done, generation }) => {
+                // While a record waits, the offset stands still, so no conflict would show the recovery.
+                if generation != self.store.generation {
+                    return Err(WorkerError::Recovered);
+                }
+
                 let offset = offset.unwrap_or_default();
                 if offset != self.committed {
                     return Err(WorkerError::Conflict { committed: offset, here: self.committed });
                 }
                 self.poll = None;
-                self.keeps_done |= keeps_done;
+                self.store.keeps_done |= keeps_done;
                 return Ok(done);
             }
         }
@@ -149,7 +176,7 @@ impl<'a> Committer<'a> {
     }
 
     fn has_news(&self, progress: &Progress) -> bool {
-        progress.first_open() > self.committed || self.keeps_done && progress.has_uncommitted()
+        progress.first_open() > self.committed || self.store.keeps_done && progress.has_uncommitted()
     }
 
     fn schedule_poll(&mut self, window: &Window, now: Instant) -> Option<Instant> {
@@ -194,33 +221,16 @@ impl CommitSchedule {
 struct Store<'a> {
     context: &'a Context,
     source: &'a Source,
+    /// Whether the cluster's version lets the partition keep done records beyond the offset.
+    keeps_done: bool,
+    /// The generation of the partition in which the worker began.
+    generation: u64,
 }
 
 impl Store<'_> {
-    async fn read(self) -> Result<Stored, WorkerError> {
-        let Source { meta, consumer, .. } = self.source;
-        let topics = &self.context.topics;
-
-        let query = Query::Consumer { consumer: consumer.clone() }.encode();
-        let answer = topics.inner.client.query(&meta.route(), &query, ANSWER_TIMEOUT).await?;
-        let offset = match QueryReply::decode(&answer)? {
-            QueryReply::Consumer(Some(found)) if !found.state.is_empty() => return Err(WorkerError::Stateful),
-            QueryReply::Consumer(found) => found.map(|found| found.offset),
-            other => return Err(WorkerError::Unexpected(format!("{other:?}"))),
-        };
-        if tiebeam_world::mutation("forget-done-records") {
-            return Ok(Stored { offset, done: OffsetRanges::default(), keeps_done: false });
-        }
-
-        let done = topics.done_records(meta, consumer).await?;
-        // If the version isn't known now, a poll asks again as soon as a record waits.
-        let version = topics.cluster_version(ANSWER_TIMEOUT).await;
-        Ok(Stored { offset, done, keeps_done: version.is_ok_and(|version| version >= ClusterVersion::V5) })
-    }
-
     async fn poll(self) -> Result<Answer, WorkerError> {
         let Source { meta, consumer, .. } = self.source;
-        Ok(self.read().await.map(Answer::Polled).unwrap_or_else(|error| {
+        Ok(Stored::read(self.context, self.source).await.map(Answer::Polled).unwrap_or_else(|error| {
             tracing::debug!(group = %meta.group, consumer, %error, "stored progress can't be read");
             Answer::Missing
         }))
@@ -241,10 +251,10 @@ impl Store<'_> {
         let Context { topics, group, .. } = self.context;
         let route = self.source.meta.route();
         let consumer = self.source.consumer.clone();
-        let command = if done.is_empty() {
-            Command::CommitConsumer { consumer, expected, next, state: Bytes::new() }.encode()
+        let command = if self.keeps_done {
+            CommitDone { consumer, generation: self.generation, expected, next, done }.encode()
         } else {
-            CommitDone { consumer, expected, next, done }.encode()
+            Command::CommitConsumer { consumer, expected, next, state: Bytes::new() }.encode()
         };
 
         let answered = async {
@@ -260,7 +270,6 @@ impl Store<'_> {
 
         let answer = tokio::select! {
             biased;
-            () = self.until_recovered() => return Err(WorkerError::Recovered),
             answer = answered => answer,
             _ = topics.wait_until_deleted(&self.source.topic, route.group) => {
                 return Err(WorkerError::Deleted(self.source.topic.clone()));
@@ -271,15 +280,6 @@ impl Store<'_> {
             CommitReply::Committed => Ok(next),
             CommitReply::Conflict { offset } => Err(WorkerError::Conflict { committed: offset, here: expected }),
             CommitReply::Invalid { reason } => Err(WorkerError::Refused(reason)),
-        }
-    }
-
-    /// Waits until this node learns of a recovery. A commit that is repeated after it would count for other records.
-    async fn until_recovered(self) {
-        let topics = &self.context.topics;
-        let known = topics.recovery_epoch();
-        while topics.recovery_epoch() <= known {
-            tiebeam_world::sleep(RECOVERY_POLL_INTERVAL).await;
         }
     }
 }

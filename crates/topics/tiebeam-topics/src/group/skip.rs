@@ -73,6 +73,7 @@ struct Skip<'a> {
 impl Skip<'_> {
     async fn run(&self, letters: DeadLetters) -> Result<(), GroupError> {
         self.check_reader().await?;
+        let generation = self.topics.generation(self.stored_in).await.map_err(|error| self.unavailable(&error))?;
         let committed = self.check_open().await?;
         let delivery = Delivery { record: self.read().await?, partition: self.position.partition, attempt: 0 };
 
@@ -81,7 +82,7 @@ impl Skip<'_> {
         published.map_err(|_| TopicError::Unavailable(format!("{} takes no dead letter", letters.name).into()))?;
         letters.mark_topic().await;
 
-        self.note_as_done(committed).await
+        self.note_as_done(generation, committed).await
     }
 
     /// Refuses the readers that would get the record all the same.
@@ -124,13 +125,14 @@ impl Skip<'_> {
     }
 
     /// Leaves the group's offset as it is, since a member's next commit would otherwise conflict.
-    async fn note_as_done(&self, mut committed: Offset) -> Result<(), GroupError> {
+    async fn note_as_done(&self, generation: u64, mut committed: Offset) -> Result<(), GroupError> {
         let Position { partition, offset } = self.position;
         let topic = self.topic.to_owned();
 
         for _ in 0..ATTEMPTS {
             let done = (offset..offset.advance(1)).into();
-            let command = CommitDone { consumer: self.group.to_owned(), expected: committed, next: committed, done };
+            let consumer = self.group.to_owned();
+            let command = CommitDone { consumer, generation, expected: committed, next: committed, done };
             let reply = self.topics.propose(self.stored_in, command.encode(), TIMEOUT).await;
             match reply.map_err(|reason| self.unavailable(&reason))? {
                 CommitReply::Committed => return Ok(()),

@@ -48,8 +48,6 @@ struct Worker<'a> {
     fetch: Fetch<'a>,
     /// The offset at which `fetch` begins.
     fetch_from: Offset,
-    /// The last recovery before the worker began.
-    recovery_epoch: Option<u64>,
 }
 
 /// Consumes `source` up to its end, or until `stopped`; then finishes records in progress and commits.
@@ -58,7 +56,6 @@ pub(super) async fn run(
     source: &Source,
     stopped: watch::Receiver<bool>,
 ) -> Result<(), WorkerError> {
-    let recovery_epoch = context.topics.recovery_epoch();
     let (committer, done) = Committer::open(context, source).await?;
     let mut window = Window::new(committer.committed(), context.batching);
     window.add_committed(&done);
@@ -72,7 +69,6 @@ pub(super) async fn run(
         reader: None,
         fetch: Fuse::terminated(),
         fetch_from: Offset::ZERO,
-        recovery_epoch,
     };
     let result = worker.consume(stopped).await;
 
@@ -86,7 +82,6 @@ pub(super) async fn run(
 impl Worker<'_> {
     async fn consume(&mut self, mut stopped: watch::Receiver<bool>) -> Result<(), WorkerError> {
         while self.committer.committed() < self.source.end && !*stopped.borrow() {
-            self.check_no_recovery()?;
             let now = tiebeam_world::now();
             let attempt_at = self.begin_attempts(now);
             self.begin_fetch();
@@ -132,7 +127,6 @@ impl Worker<'_> {
 
     async fn finish_running(&mut self) -> Result<(), WorkerError> {
         loop {
-            self.check_no_recovery()?;
             self.committer.begin_commit(&mut self.window.progress, tiebeam_world::now());
             if self.running.is_empty() && !self.committer.is_busy() {
                 return Ok(());
@@ -145,12 +139,6 @@ impl Worker<'_> {
                 done = self.committer.answer() => self.window.add_committed(&done?),
             }
         }
-    }
-
-    /// While a record waits, the committed offset stands still. So no conflict shows that the partition has gone back,
-    /// and the worker would skip the new records at the offsets that it has done.
-    fn check_no_recovery(&self) -> Result<(), WorkerError> {
-        if self.context.topics.recovery_epoch() > self.recovery_epoch { Err(WorkerError::Recovered) } else { Ok(()) }
     }
 
     /// Fills the free slots. Returns when another attempt may be due.

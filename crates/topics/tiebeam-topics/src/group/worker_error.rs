@@ -27,7 +27,7 @@ pub(super) enum WorkerError {
     Refused(String),
     #[error("topic {0} was deleted, or has lost its records in memory")]
     Deleted(String),
-    #[error("cluster was recovered, so other records may have the offsets that were read")]
+    #[error("partition was recovered, so other records may have the offsets that were read")]
     Recovered,
     #[error("records can't be read")]
     Fetch(#[source] ProcessError),

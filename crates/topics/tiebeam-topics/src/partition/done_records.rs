@@ -1,6 +1,9 @@
 //! The records that a consumer has finished beyond its offset, because an earlier one is still open.
 //!
 //! A commit only adds ranges, so it names just the new ones, and may come twice. A move of the consumer forgets them.
+//!
+//! After a recovery, new records get the offsets of lost ones. So a commit names the generation of the partition in
+//! which its records were read, and counts in no other.
 
 use std::collections::BTreeMap;
 
@@ -28,6 +31,8 @@ const DONE_QUERY: u8 = 7;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct CommitDone {
     pub(crate) consumer: String,
+    /// The answer to [`DoneQuery::Generation`] before the records were read.
+    pub(crate) generation: u64,
     /// The committed offset; 0 if there is none.
     pub(crate) expected: Offset,
     /// The new offset, which may equal `expected`.
@@ -41,6 +46,8 @@ pub(crate) enum DoneQuery {
     Ranges { consumer: String },
     /// Answered by the lags of the consumers that have done records beyond their offsets, by name.
     Lags,
+    /// Answered by a number that each recovery of the partition changes.
+    Generation,
 }
 
 impl CommitDone {
@@ -81,10 +88,17 @@ impl Partition {
                 command::encode(self.consumers.done().get(&consumer).unwrap_or(&OffsetRanges::default()))
             }
             DoneQuery::Lags => command::encode(&self.lags_with_done_records()),
+            DoneQuery::Generation => command::encode(&self.producers.generation()),
         })
     }
 
-    pub(super) fn commit_done(&mut self, CommitDone { consumer, expected, next, done }: CommitDone) -> CommitReply {
+    pub(super) fn commit_done(&mut self, commit: CommitDone) -> CommitReply {
+        let CommitDone { consumer, generation, expected, next, done } = commit;
+        if generation != self.producers.generation() {
+            let reason = "partition was recovered, so other records may have the offsets that were read".to_owned();
+            return CommitReply::Invalid { reason };
+        }
+
         let end = self.end();
         if done.end() > end {
             let reason = format!("records up to {} are done, but the partition ends at {end}", done.end());
@@ -115,7 +129,7 @@ mod tests {
 
     use super::*;
     use crate::batch::{BatchBuilder, Record};
-    use crate::partition::{Command, LossCommand, append, decode_reply};
+    use crate::partition::{Command, LossCommand, RenumberProducers, append, decode_reply};
 
     fn at(offset: u64) -> Offset {
         Offset::ZERO.advance(offset)
@@ -136,7 +150,7 @@ mod tests {
 
     fn commit(expected: u64, next: u64, done: &[(u64, u64)]) -> Bytes {
         let done = done.iter().map(|(start, end)| at(*start)..at(*end)).collect::<Vec<_>>().into();
-        CommitDone { consumer: "c".to_owned(), expected: at(expected), next: at(next), done }.encode()
+        CommitDone { consumer: "c".to_owned(), generation: 0, expected: at(expected), next: at(next), done }.encode()
     }
 
     fn apply(partition: &mut Partition, command: &Bytes) -> CommitReply {
@@ -154,7 +168,7 @@ mod tests {
     fn done_records_are_golden_and_need_cluster_version_5() {
         let mut partition = partition(1);
         let command = commit(0, 2, &[(3, 5)]);
-        assert_eq!(command[..], *b"\x17\x01c\x00\x02\x01\x03\x05");
+        assert_eq!(command[..], *b"\x17\x01c\x00\x00\x02\x01\x03\x05");
         assert_eq!(partition.admit(&command, ClusterVersion::V4), Err(Bytes::new()));
         assert_eq!(partition.admit(&command, ClusterVersion::V5), Ok(()));
 
@@ -163,6 +177,8 @@ mod tests {
         assert_eq!(partition.query(b"\x07\x00\x01c")[..], *b"\x01\x01\x03\x05");
         assert_eq!(DoneQuery::Lags.encode(), b"\x07\x01");
         assert_eq!(partition.query(b"\x07\x01")[..], *b"\x01\x01\x01c\xfb\xe4\x03");
+        assert_eq!(DoneQuery::Generation.encode(), b"\x07\x02");
+        assert_eq!(partition.query(b"\x07\x02")[..], *b"\x01\x00");
         assert!(partition.snapshot().starts_with(b"\x0b\x02\0\0\0\x01\x01\x06\0\0\0\x01\x01c\x01\x03\x05\x02"));
     }
 
@@ -183,6 +199,23 @@ mod tests {
         let plain = Command::CommitConsumer { consumer, expected: at(5), next: at(10), state: Bytes::new() };
         apply(&mut partition, &plain.encode());
         assert!(partition.lags_with_done_records().is_empty());
+    }
+
+    #[test]
+    fn commit_of_records_that_were_read_before_a_recovery_is_refused() {
+        let mut partition = partition(1);
+        apply(&mut partition, &commit(0, 2, &[]));
+        partition.apply(1_001, &RenumberProducers { id_min: 0 }.encode());
+
+        for stale in [commit(2, 2, &[(3, 5)]), commit(2, 5, &[])] {
+            assert!(matches!(apply(&mut partition, &stale), CommitReply::Invalid { .. }));
+        }
+        assert_eq!(partition.consumer("c").unwrap().offset, at(2));
+        assert_eq!(done(&partition), []);
+
+        let generation = decode_reply(&partition.query(&DoneQuery::Generation.encode())).unwrap();
+        let current = CommitDone { generation, ..CommitDone::decode(&commit(2, 5, &[])).unwrap() };
+        assert_eq!(apply(&mut partition, &current.encode()), CommitReply::Committed);
     }
 
     #[test]

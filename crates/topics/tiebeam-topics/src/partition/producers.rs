@@ -226,6 +226,11 @@ impl Producers {
         Ok(())
     }
 
+    /// Returns a number that each recovery changes, since it skips more ids than one generation has.
+    pub(super) const fn generation(&self) -> u64 {
+        (self.next_id / (SKIPPED_IDS_MIN / 2)).cast_unsigned()
+    }
+
     /// Fences all ids that were given out. A producer that repeats its opening learns its new one.
     pub(super) fn renumber_all(&mut self, RenumberProducers { id_min }: RenumberProducers) {
         if tiebeam_world::mutation("ignore-epoch") {
