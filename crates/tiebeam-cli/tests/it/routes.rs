@@ -239,7 +239,9 @@ fn events_reach_a_topic_and_from_there_a_workflow_and_a_service() {
     cluster.apply_route(&to_workflow, 0, "version 3");
     cluster.until_route("ship", RouteState::Running, 0, 0);
     let instances = cluster.edge().run_ok(&["workflow", "list", "--output", "json"]);
-    assert!(instances.lines().count() == 2 && instances.contains("\"ship.0.1."), "{instances}");
+    // A route has copied the records, so the ids name their items, in 32 digits.
+    let ids = instances.lines().filter_map(|line| line.split_once("\"ship.")?.1.split_once('"'));
+    assert!(instances.lines().count() == 2 && ids.map(|(item, _)| item.len()).eq([32, 32]), "{instances}");
 
     batches_keep_their_order_around_records_that_fail(&cluster);
     dead_letters_outlive_their_source_and_their_route(&cluster);
