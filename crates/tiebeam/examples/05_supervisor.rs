@@ -3,7 +3,9 @@
 
 use std::time::Duration;
 
-use tiebeam::{CallError, ChildSpec, ExitReason, NamedAddr, Shutdown, Supervisor, SupervisorSpec, System};
+use tiebeam::actor::NamedAddr;
+use tiebeam::supervisor::Shutdown;
+use tiebeam::{CallError, ChildSpec, ExitReason, Supervisor, SupervisorSpec, System};
 
 struct Divider {
     divisions: u64,

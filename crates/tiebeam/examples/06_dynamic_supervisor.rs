@@ -3,7 +3,8 @@
 
 use std::time::Duration;
 
-use tiebeam::{ChildError, DynamicSpec, DynamicSupervisor, Error, ExitReason, Intensity, Restart, System};
+use tiebeam::supervisor::{ChildError, DynamicSpec, DynamicSupervisor, Intensity, Restart};
+use tiebeam::{Error, ExitReason, System};
 
 struct Session {
     user: String,

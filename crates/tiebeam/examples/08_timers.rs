@@ -4,7 +4,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use tiebeam::{Ctx, ExitReason, Info, ReplyTo, System, TimerId};
+use tiebeam::actor::TimerId;
+use tiebeam::{Ctx, ExitReason, Info, ReplyTo, System};
 
 /// Removes each value after a while, and prints periodically how many are left.
 struct Cache {

@@ -4,7 +4,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tiebeam::{AddrOf, BoxCall, BoxCast, CallError, System};
+use tiebeam::actor::{AddrOf, BoxCall, BoxCast};
+use tiebeam::{CallError, System};
 
 /// Reports and answers questions about the weather. Any actor can implement this protocol.
 #[tiebeam::protocol]

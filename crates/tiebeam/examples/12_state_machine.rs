@@ -4,8 +4,8 @@
 use std::future::IntoFuture;
 use std::time::Duration;
 
-use tiebeam::state_machine::{Entry, Event, Timeout, Transition};
-use tiebeam::{Ctx, ExitReason, Machine, StateMachine, System};
+use tiebeam::state_machine::{Entry, Event, Machine, StateMachine, Timeout, Transition};
+use tiebeam::{Ctx, ExitReason, System};
 
 /// A telephone line that dials when it has a message to transmit. These fields are shared by all states.
 struct Line {

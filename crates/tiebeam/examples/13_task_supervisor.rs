@@ -7,8 +7,10 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use futures::channel::oneshot;
+use tiebeam::supervisor::{ChildError, DynamicSpec};
+use tiebeam::task::TaskSupervisor;
 use tiebeam::task::{StreamConfig, TaskError};
-use tiebeam::{Addr, ChildError, DynamicSpec, ExitReason, System, TaskSupervisor};
+use tiebeam::{Addr, ExitReason, System};
 
 /// Asks for prices. A failed request must not end it.
 struct Buyer {

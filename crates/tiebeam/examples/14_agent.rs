@@ -4,8 +4,12 @@
 use std::collections::BTreeMap;
 use std::future::IntoFuture;
 
+use std::time::Duration;
+
+use tiebeam::actor::multi_call;
+use tiebeam::agent::Agent;
 use tiebeam::agent::Apply;
-use tiebeam::{Agent, CallError, ChildSpec, Error, ExitReason, Supervisor, SupervisorSpec, System, multi_call};
+use tiebeam::{CallError, ChildSpec, Error, ExitReason, Supervisor, SupervisorSpec, System};
 
 /// The number of hits of each page.
 type Hits = BTreeMap<String, u64>;
@@ -73,7 +77,7 @@ pub(crate) async fn main() -> tiebeam::Result<()> {
     b.stop(ExitReason::Normal).await?;
 
     let calls = [("a", a.get(|n| *n)), ("b", b.get(|n| *n))];
-    let answers = multi_call(calls, tiebeam::CALL_TIMEOUT).await;
+    let answers = multi_call(calls, Duration::from_secs(5)).await;
     println!("{answers:?}");
     assert_eq!(answers.replies, [("a", 1)]);
     assert_eq!(answers.failures, [("b", CallError::NoProc)]);

@@ -2,8 +2,8 @@
 #![allow(clippy::print_stdout, reason = "an example shows what happens")]
 
 use futures::channel::oneshot;
-use tiebeam::event_manager::{EventHandler, HandlerCall, HandlerExit, Next, Removal};
-use tiebeam::{Addr, Ctx, EventManager, ExitReason, Handler, System};
+use tiebeam::event_manager::{EventHandler, EventManager, HandlerCall, HandlerExit, Next, Removal};
+use tiebeam::{Addr, Ctx, ExitReason, Handler, System};
 
 struct Alarm {
     location: &'static str,

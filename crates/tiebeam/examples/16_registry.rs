@@ -1,8 +1,8 @@
 //! Registries: find processes by keys of any type. A key can refer to one process or to many.
 #![allow(clippy::print_stdout, reason = "an example shows what happens")]
 
-use tiebeam::registry::{Keys, RegistryConfig, RegistryError};
-use tiebeam::{Addr, CallError, Ctx, ExitReason, Registry, Supervisor, SupervisorSpec, System};
+use tiebeam::registry::{Keys, Registry, RegistryConfig, RegistryError};
+use tiebeam::{Addr, CallError, Ctx, ExitReason, Supervisor, SupervisorSpec, System};
 
 /// Which messages a subscriber wants. The registry stores this value with the process.
 #[derive(Clone, Copy, Debug, PartialEq)]

@@ -3,7 +3,8 @@
 
 use std::future::IntoFuture;
 
-use tiebeam::{Alias, CallError, Ctx, ReplyTo, System};
+use tiebeam::actor::Alias;
+use tiebeam::{CallError, Ctx, ReplyTo, System};
 
 /// Offers a job and accepts the first bid.
 #[derive(Default)]

@@ -5,7 +5,8 @@ use tiebeam::{ExitReason, System};
 
 /// The current version. In practice the two versions are different builds, and the exported state is stored in a file.
 mod old {
-    use tiebeam::{CodeChange, Ctx, ExitReason, ExportedState};
+    use tiebeam::actor::{CodeChange, ExportedState};
+    use tiebeam::{Ctx, ExitReason};
 
     pub(crate) struct Poll {
         yes: u64,
@@ -47,7 +48,8 @@ mod old {
 
 /// The next version, which also counts votes against.
 mod new {
-    use tiebeam::{CodeChange, Ctx, ExitReason, ExportedState};
+    use tiebeam::actor::{CodeChange, ExportedState};
+    use tiebeam::{Ctx, ExitReason};
 
     pub(crate) struct Poll {
         yes: u64,

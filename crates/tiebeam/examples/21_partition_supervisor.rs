@@ -3,9 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tiebeam::{
-    AutoShutdown, CallError, ChildSpec, Ctx, Error, ExitReason, PartitionSupervisor, Supervisor, SupervisorSpec, System,
-};
+use tiebeam::supervisor::{AutoShutdown, PartitionSupervisor};
+use tiebeam::{CallError, ChildSpec, Ctx, Error, ExitReason, Supervisor, SupervisorSpec, System};
 
 /// Counts clicks per user. A single actor of this type would be a bottleneck.
 struct Clicks {

@@ -4,8 +4,8 @@
 use std::time::Duration;
 
 use futures::future::join_all;
-use tiebeam::pool::{PoolConfig, PoolError};
-use tiebeam::{Pool, Supervisor, SupervisorSpec, System};
+use tiebeam::pool::{Pool, PoolConfig, PoolError};
+use tiebeam::{Supervisor, SupervisorSpec, System};
 
 /// A database connection. It can run one transaction at a time.
 struct Connection {

@@ -6,10 +6,10 @@
 //! cargo run -p tiebeam --features cluster --example cluster
 #![allow(clippy::print_stdout, reason = "an example shows what happens")]
 
+use tiebeam::actor::Offer;
 use tiebeam::cluster::{Cluster, MemberEvent};
-use tiebeam::config::Config;
 use tiebeam::config::local::{self, Ports};
-use tiebeam::{Addr, Ctx, ExitReason, Info, Node, NodeId, Offer, ReplyTo};
+use tiebeam::{Addr, Ctx, ExitReason, Info, Node, NodeId, ReplyTo};
 
 /// Counts its items.
 struct Cart {
@@ -92,8 +92,7 @@ pub(crate) async fn main() -> tiebeam::Result<()> {
 
     let mut nodes = Vec::new();
     for layout in layouts {
-        let config = Config::read(Some(&layout.config))?;
-        nodes.push(Node::start(config, Vec::new()).await?);
+        nodes.push(Node::builder().config_file(layout.config).start().await?);
     }
 
     let first = nodes[0].handle().clone();

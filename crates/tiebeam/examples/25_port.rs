@@ -4,9 +4,10 @@
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use tiebeam::pool::Pool;
 use tiebeam::pool::PoolConfig;
 use tiebeam::port::{Port, PortClient, PortConfig, PortError, PortObserver, Protocol};
-use tiebeam::{ExitReason, Pool, Supervisor, System};
+use tiebeam::{ExitReason, Supervisor, System};
 
 #[derive(Serialize)]
 struct Count<'a> {

@@ -19,7 +19,7 @@ const KILL_AFTER: usize = 50;
 /// Publishes orders until the process is killed, and confirms each on the standard output.
 #[tokio::main]
 async fn publish(dir: &Path) -> tiebeam::Result<()> {
-    let node = Node::embedded(dir).await?;
+    let node = Node::builder().dir(dir).start().await?;
     let topics = node.handle().topics();
     topics.create("orders", 1).await?;
 
@@ -47,7 +47,7 @@ fn crash(writer: &mut Command) -> tiebeam::Result<usize> {
 /// Starts a node on the same directory. There is no repair step: a start always continues from the log.
 #[tokio::main]
 async fn recover(dir: &Path, confirmed: usize) -> tiebeam::Result<()> {
-    let node = Node::embedded(dir).await?;
+    let node = Node::builder().dir(dir).start().await?;
     let topics = node.handle().topics();
 
     // Offsets count from 0, so that of the next record is the number of records before it.

@@ -3,8 +3,6 @@
 //! cargo run -p tiebeam --features durable --example durable_cart -- pears
 #![allow(clippy::print_stdout, reason = "an example shows what happens")]
 
-use std::sync::Arc;
-
 use serde::{Deserialize, Serialize};
 use tiebeam::{Error, Node};
 
@@ -24,7 +22,7 @@ impl Cart {
 
 #[tokio::main]
 async fn main() -> tiebeam::Result<()> {
-    let node = Node::embedded_with("data", vec![Arc::new(Cart::APP)]).await?;
+    let node = Node::builder().app(Cart::APP).dir("data").start().await?;
     let item = std::env::args().nth(1).ok_or_else(|| Error::new("name an item"))?;
 
     // The call returns once the new state is on the disk.

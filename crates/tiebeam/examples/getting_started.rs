@@ -41,7 +41,7 @@ impl Customer {
 }
 
 async fn shop() -> tiebeam::Result<()> {
-    let node = Node::embedded_with("data", vec![std::sync::Arc::new(Customer::APP)]).await?;
+    let node = Node::builder().app(Customer::APP).dir("data").start().await?;
     let stock = ChildSpec::new("stock", |starter| starter.named("stock").spawn::<Stock>(10));
     node.handle().supervise(stock).await?;
 
@@ -52,7 +52,7 @@ async fn shop() -> tiebeam::Result<()> {
 }
 
 async fn buy() -> tiebeam::Result<()> {
-    let node = Node::join_embedded("data").await?;
+    let node = Node::builder().join("data").start().await?;
     let stock = node.handle().system().named::<Stock>(tiebeam::NodeId(1), "stock");
     println!("pears left: {:?}", stock.take(4).await);
 

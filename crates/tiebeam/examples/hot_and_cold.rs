@@ -7,8 +7,6 @@ use std::path::Path;
 use std::time::Duration;
 
 use tiebeam::Node;
-use tiebeam::config::Config;
-use tiebeam::config::local::{self, Ports};
 use tiebeam::pipeline::TopicFlow;
 use tiebeam::topics::{PublishError, ReadOptions, Record, Start, Topics};
 
@@ -16,10 +14,8 @@ const READINGS: usize = 100;
 
 /// Starts a node with a second directory for topics, named `archive`. In production it is on another volume.
 async fn start(dir: &Path) -> tiebeam::Result<Node> {
-    let section = format!("[topics.directories]\narchive = {:?}\n", dir.join("archive"));
-    let nodes = local::lay_out(&dir.join("cluster"), 1, 0, Ports::Free, |_| section.clone())?;
-    let config = Config::read(Some(&nodes[0].config))?;
-    Ok(Node::start(config, Vec::new()).await?)
+    let builder = Node::builder().dir(dir.join("cluster")).set("topics.directories.archive", dir.join("archive"));
+    Ok(builder.start().await?)
 }
 
 /// Reads a topic until it has seen the record `last`, and returns how many came before it.

@@ -62,7 +62,7 @@ async fn read(topics: &Topics, topic: &str, count: usize) -> Result<Vec<String>,
 
 #[tokio::main]
 pub(crate) async fn main() -> Result<(), BoxError> {
-    let node = Node::in_memory().await?;
+    let node = Node::builder().in_memory().start().await?;
     let topics = node.handle().topics();
 
     for topic in ["logs", "errors-per-minute", "late-errors"] {

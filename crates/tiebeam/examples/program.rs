@@ -2,8 +2,9 @@
 //!
 //! cargo run -p tiebeam --features cluster --example program
 
+use tiebeam::agent::Agent;
 use tiebeam::config::toml;
-use tiebeam::{Agent, AppError, Application, BoxFuture, ChildSpec, Handle, Program};
+use tiebeam::{AppError, Application, BoxFuture, ChildSpec, Handle, Node};
 
 struct Shop;
 
@@ -18,5 +19,5 @@ impl Application for Shop {
 }
 
 fn main() -> std::process::ExitCode {
-    Program::from_args().app(Shop).run()
+    Node::builder().app(Shop).run()
 }

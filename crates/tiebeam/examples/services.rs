@@ -3,7 +3,6 @@
 //! cargo run -p tiebeam --features durable --example services
 #![allow(clippy::print_stdout, reason = "an example shows what happens")]
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use tiebeam::kv::Keys;
@@ -36,7 +35,7 @@ async fn release(node: Handle, reservation: String) -> Result<(), AttemptError> 
 
 #[tokio::main]
 pub(crate) async fn main() -> tiebeam::Result<()> {
-    let node = Node::in_memory_with(vec![Arc::new(ORDER)]).await?;
+    let node = Node::builder().app(ORDER).in_memory().start().await?;
     let kv = node.handle().kv();
     let topics = node.handle().topics();
     let workflows = node.handle().workflows();

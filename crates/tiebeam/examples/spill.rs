@@ -84,7 +84,7 @@ fn report(label: &str, sent: u64, progress: &Progress, dir: &Path) -> Result<(),
 }
 
 async fn run(seconds: u64, dir: &Path) -> Result<(), BoxError> {
-    let node = Node::embedded(dir).await?;
+    let node = Node::builder().dir(dir).start().await?;
     let progress = Arc::new(Progress { next: AtomicU64::new(0), is_slow: AtomicBool::new(true) });
 
     // The input keeps 1,000 events in memory. Further ones wait in the topic `waiting`.

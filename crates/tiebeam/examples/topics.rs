@@ -22,8 +22,8 @@ async fn handle_order(order: Delivery, accepted: mpsc::Sender<String>) -> Result
 
 #[tokio::main]
 pub(crate) async fn main() -> tiebeam::Result<()> {
-    // `Node::embedded` keeps its data in a directory; this node keeps it in memory.
-    let node = Node::in_memory().await?;
+    // With `.dir("data")` the node would keep its data in a directory.
+    let node = Node::builder().in_memory().start().await?;
     let topics = node.handle().topics();
 
     // Orders of one customer go to the same partition, and keep their order there.

@@ -21,7 +21,7 @@ fn page_shows_the_program() {
     let mut blocks = PAGE.split("```rust\n").skip(1).map(|rest| rest.split("```").next().unwrap_or_default());
     let shows_program = |block: &str| {
         // The third step adds this application.
-        let block = block.replace("vec![]", "vec![std::sync::Arc::new(Customer::APP)]");
+        let block = block.replace("builder().dir(", "builder().app(Customer::APP).dir(");
         let mut program = PROGRAM.lines().map(str::trim);
         block.lines().map(str::trim).filter(|line| !line.is_empty()).all(|line| program.any(|other| other == line))
     };

@@ -61,6 +61,14 @@ mod durable_cart;
 #[path = "../../../../testbed/releases/f10d5a0/programs/getting_started.rs"]
 mod getting_started;
 
+// It is a node until SIGTERM, so it is only compiled.
+#[cfg(feature = "node")]
+#[allow(dead_code, deprecated, reason = "it isn't run, and a released name may have become an alias")]
+#[allow(clippy::all, clippy::pedantic, reason = "it was written under other lints")]
+#[rustfmt::skip]
+#[path = "../../../../testbed/releases/f10d5a0/programs/program.rs"]
+mod program;
+
 // It keeps all cores busy, so it is only compiled, as today's example is.
 #[allow(dead_code, deprecated, reason = "it isn't run, and a released name may have become an alias")]
 #[allow(clippy::all, clippy::pedantic, reason = "it was written under other lints")]
@@ -85,7 +93,8 @@ mod public_names;
 /// Fails if somebody changes an example to fit a changed library, and older programs no longer compile.
 #[test]
 fn other_programs_are_examples_that_have_not_changed() {
-    let changed = [CHANGED, &["crash_recovery.rs", "durable_cart.rs", "getting_started.rs", "pipeline.rs"]].concat();
+    let modules = ["crash_recovery.rs", "durable_cart.rs", "getting_started.rs", "pipeline.rs", "program.rs"];
+    let changed = [CHANGED, &modules].concat();
     assert_eq!(count_unchanged("f10d5a0", &changed) + changed.len(), 35);
 }
 
