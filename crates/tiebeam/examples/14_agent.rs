@@ -7,8 +7,7 @@ use std::future::IntoFuture;
 use std::time::Duration;
 
 use tiebeam::actor::multi_call;
-use tiebeam::agent::Agent;
-use tiebeam::agent::Apply;
+use tiebeam::agent::{Agent, Apply};
 use tiebeam::{CallError, ChildSpec, Error, ExitReason, Supervisor, SupervisorSpec, System};
 
 /// The number of hits of each page.
