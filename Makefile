@@ -127,8 +127,9 @@ ifndef BINARY
 	cargo build --release --locked -p tiebeam-cli --all-features
 endif
 
-dist: ## build what a release publishes, with all features: archive, Debian package and checksums in target/dist, and the image
+dist: ## build what a release publishes, with all features: archive, Debian package and checksums in target/dist, and the image; rehearse publishing the crates
 	scripts/dist.sh --check
+	scripts/publish.sh --rehearse $(TARGET)/crates
 	@$(MAKE) --no-print-directory program
 	scripts/dist.sh $(PROGRAM) $(TARGET)/dist
 

@@ -60,6 +60,7 @@ jobs:
       - uses: actions/checkout@v5
       - name: Check that the tag is the version
         run: grep -qx "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
+      - run: scripts/set-repository.sh "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY"
       # On Debian 12, so that the program needs no newer libraries. The container uses the runner's Docker.
       - name: Build the archive, the package and the images
         run: |
@@ -86,8 +87,27 @@ jobs:
             *.tar.gz
             *.deb
 
-  release:
+  # If this job fails or runs out of time, run it again: it continues after the crates that are published.
+  publish-crates:
     needs: build
+    runs-on: ubuntu-24.04
+    timeout-minutes: 360
+    environment: crates-io
+    steps:
+      - uses: actions/checkout@v5
+      - run: rustup default 1.95.0
+      - run: sudo rm -rf /usr/local/lib/android /usr/share/dotnet
+      - run: scripts/set-repository.sh "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY"
+      - run: scripts/publish.sh
+        env:
+          CARGO_REGISTRY_TOKEN: ${{ secrets.CARGO_REGISTRY_TOKEN }}
+          # Cargo compiles each package before it uploads the first. The workspace's profiles don't apply there.
+          CARGO_PROFILE_DEV_DEBUG: "false"
+          CARGO_INCREMENTAL: "0"
+
+  # After the crates, because the projects that the released command writes depend on them.
+  release:
+    needs: [build, publish-crates]
     runs-on: ubuntu-24.04
     permissions:
       contents: write
