@@ -315,7 +315,7 @@ impl Cluster {
     /// them again.
     #[doc(hidden)]
     pub fn refuse_clients(&self, reason: Option<&'static str>) {
-        *tiebeam_world::write_lock(&self.node.client_refusal) = reason;
+        *write_lock(&self.node.client_refusal) = reason;
     }
 
     /// Returns whether a live core names `reason` among those why it isn't ready.

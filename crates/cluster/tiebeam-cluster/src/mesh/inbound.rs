@@ -68,7 +68,7 @@ impl tiebeam_net::Handler for InboundHandler {
 
         if self.identity.role != tiebeam_wire::Role::Core
             && DATA_SERVICES.contains(&service)
-            && let Some(reason) = *tiebeam_world::read_lock(&self.node.client_refusal)
+            && let Some(reason) = *read_lock(&self.node.client_refusal)
         {
             tracing::debug!(peer = %self.identity.node, %service, reason, "request refused: clients aren't served");
             return std::future::ready(Err(Declined::Failed(reason.to_owned()))).boxed();
