@@ -120,7 +120,7 @@ impl Dashboard {
             panic!("the dashboard's {duplicate} is declared twice");
         }
 
-        let history = History::new(pages.recorders.clone());
+        let history = History::new(pages.recorders.clone()).with_open_records(pages.open_records.clone());
         Self { pages: Arc::new(pages), live: LivePages::default(), history }
     }
 

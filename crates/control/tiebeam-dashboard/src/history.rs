@@ -13,7 +13,7 @@ use tiebeam_api::ProblemKind;
 use tiebeam_wire::Instant;
 use tiebeam_world::lock;
 
-use crate::report::Report;
+use crate::report::{OpenRecordsSource, Report};
 use crate::sample::{CLUSTER, Counters, Recorder, Sample, labels};
 
 /// How long samples are kept.
@@ -46,6 +46,7 @@ pub struct History(Arc<Mutex<State>>);
 #[derive(Debug, Default)]
 struct State {
     recorders: Vec<Recorder>,
+    open_records: Option<Arc<dyn OpenRecordsSource>>,
     store: SampleStore,
     /// When the newest sample was taken.
     sampled: Option<Instant>,
@@ -61,6 +62,12 @@ impl History {
     #[must_use]
     pub fn new(recorders: Vec<Recorder>) -> Self {
         Self(Arc::new(Mutex::new(State { recorders, ..State::default() })))
+    }
+
+    /// Lets [`Self::report`] ask `source` too.
+    pub(crate) fn with_open_records(self, source: Option<Arc<dyn OpenRecordsSource>>) -> Self {
+        lock(&self.0).open_records = source;
+        self
     }
 
     /// Returns the values of a figure of the whole cluster, each with its age at the newest sample, the oldest first.
@@ -118,7 +125,12 @@ impl History {
     /// Asks the nodes, and adds a sample if one is due.
     pub(crate) async fn report(&self, source: &dyn Source) -> Report {
         let at = tiebeam_world::now();
-        let report = Report::of(source).await;
+        let mut report = Report::of(source).await;
+        let open_records = lock(&self.0).open_records.clone();
+        if let Some(open_records) = open_records {
+            report.open_records = open_records.open_records(&report.view).await;
+        }
+
         self.add(&report, at);
         report
     }

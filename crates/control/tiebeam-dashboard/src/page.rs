@@ -16,6 +16,7 @@ use crate::form::{Done, Fields};
 use crate::kinds::Kinds;
 use crate::overview::RenderOverview;
 use crate::page_error::PageError;
+use crate::report::OpenRecordsSource;
 use crate::resource_kind::{LinkByName, ResourceKind};
 use crate::sample::Recorder;
 use crate::view::View;
@@ -139,6 +140,7 @@ pub struct Pages {
     notices: Vec<(&'static str, &'static str)>,
     pub(crate) kinds: Kinds,
     pub(crate) recorders: Vec<Recorder>,
+    pub(crate) open_records: Option<Arc<dyn OpenRecordsSource>>,
     pub(crate) overviews: Vec<RenderOverview>,
     pub(crate) chaos_parts: Vec<ChaosPart>,
     scripts: Vec<&'static str>,
@@ -196,6 +198,12 @@ impl Pages {
         self
     }
 
+    /// Lets each [`Report`](crate::report::Report) have the lags of consumer groups with a waiting record.
+    #[must_use]
+    pub fn with_open_records(self, source: Arc<dyn OpenRecordsSource>) -> Self {
+        Self { open_records: Some(source), ..self }
+    }
+
     /// Adds tiles and charts to the first page, after those that were added before.
     #[must_use]
     pub fn with_overview(mut self, render: RenderOverview) -> Self {
@@ -223,6 +231,7 @@ impl Pages {
         self.pages.extend(other.pages);
         self.kinds.extend(other.kinds);
         self.recorders.extend(other.recorders);
+        self.open_records = self.open_records.or(other.open_records);
         self.overviews.extend(other.overviews);
         self.chaos_parts.extend(other.chaos_parts);
         other.scripts.into_iter().fold(self, Self::with_script).with_notices(&other.notices)

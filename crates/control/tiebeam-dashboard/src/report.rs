@@ -1,7 +1,20 @@
 //! What the nodes report, and the health that follows from it. Getting it wakes no idle replica.
 
+use std::collections::BTreeMap;
+use std::fmt::Debug;
+
+use futures::future::BoxFuture;
 use tiebeam_admin::Source;
 use tiebeam_api::{ClusterHealth, ClusterView, ExpectedGroup};
+
+/// The lags of the groups that have finished records beyond their offsets, by topic and partition, and then by group.
+pub type OpenRecords = BTreeMap<(String, u32), BTreeMap<String, u64>>;
+
+/// Asks the cores for their [`OpenRecords`], which the status of a node lacks.
+pub trait OpenRecordsSource: Debug + Send + Sync {
+    /// Asks the cores of `view` that lead partitions. Those that don't answer are left out.
+    fn open_records<'a>(&'a self, view: &'a ClusterView) -> BoxFuture<'a, OpenRecords>;
+}
 
 /// The state of the cluster at one moment.
 #[derive(Debug)]
@@ -11,6 +24,8 @@ pub struct Report {
     pub view: ClusterView,
     /// The conditions and problems that follow from the view.
     pub health: ClusterHealth,
+    /// The lags that don't follow from the offsets in the view.
+    pub open_records: OpenRecords,
 }
 
 impl Report {
@@ -22,7 +37,7 @@ impl Report {
 
     /// Assesses a view against the groups that ought to exist.
     pub fn new(view: ClusterView, expected: &[ExpectedGroup]) -> Self {
-        Self { health: ClusterHealth::assess(&view, expected), view }
+        Self { health: ClusterHealth::assess(&view, expected), view, open_records: OpenRecords::new() }
     }
 }
 

@@ -47,15 +47,14 @@ async fn report(topics: &Topics, inbox: &Inbox, LagSource { deployment, topic, g
 
 /// Fails unless all partitions answer, since a part of the lag would make the deployment shrink.
 async fn read(topics: &Topics, topic: &str, group: &str) -> Result<Lag, String> {
-    let mut lag = Lag { records: 0, end: 0 };
+    let mut end = 0;
     for partition in topics.status(topic).await.map_err(|error| error_chain(&error))?.partitions {
-        let extent = partition.extent?;
-        // A group that has never run has committed nothing, and its first instance must still start.
-        let committed = extent.consumers.iter().find(|(name, _)| name == group).map(|(_, offset)| *offset);
-        lag.records += extent.end.since(committed.unwrap_or(extent.start).max(extent.start));
-        lag.end += extent.end.get();
+        end += partition.extent?.end.get();
     }
-    Ok(lag)
+
+    // Records that are done behind a waiting one need no instance.
+    let records = topics.backlog(topic, group).await?.unwrap_or_default();
+    Ok(Lag { records, end })
 }
 
 #[cfg(test)]

@@ -30,6 +30,8 @@ pub(crate) use self::report::{LAGS_REQUEST, READERS_REQUEST};
 pub(crate) use self::reporter::Reporter;
 pub use self::rules::{LAG_MAX, redrive_or_discard};
 use self::survey::Survey;
+#[cfg(feature = "dashboard")]
+pub(crate) use self::survey::collect_lags;
 use crate::node_topics::NodeTopics;
 
 pub(crate) fn all(node: &NodeTopics, lags: GroupLags) -> Vec<Check> {

@@ -20,6 +20,8 @@ use tiebeam_admin::Access;
 use tiebeam_dashboard::{Group, Page, Pages};
 use tiebeam_topics::Topics;
 
+pub(crate) use self::lag::Leaders;
+
 const NOTICES: &[(&str, &str)] = &[
     ("published", "The record was published again in the topic that it came from."),
     ("record-added", "The record was published."),

@@ -275,7 +275,8 @@ impl Subsystem for TopicHost {
 
     #[cfg(feature = "dashboard")]
     fn pages(&self) -> Pages {
-        crate::pages::pages(self.node.topics())
+        let leaders = crate::pages::Leaders(self.node.cluster.clone());
+        crate::pages::pages(self.node.topics()).with_open_records(Arc::new(leaders))
     }
 }
 

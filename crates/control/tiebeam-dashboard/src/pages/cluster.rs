@@ -77,7 +77,7 @@ fn charts(history: &History, overviews: &[Overview]) -> Markup {
     }
 }
 
-fn nodes(Report { view, health }: &Report, problems: &[ClusterProblem]) -> Markup {
+fn nodes(Report { view, health, .. }: &Report, problems: &[ClusterProblem]) -> Markup {
     let mut leads = BTreeMap::<u64, u64>::new();
     let mut replicas = BTreeMap::<u64, u64>::new();
     for group in &health.groups {

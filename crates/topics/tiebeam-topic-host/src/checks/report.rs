@@ -69,7 +69,7 @@ impl Report {
 /// The lags of the groups that have finished records beyond their offsets, in the partitions that a core leads. They
 /// are listed by topic, partition and group.
 #[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct LagReport(pub(super) BTreeMap<(String, u32), BTreeMap<String, u64>>);
+pub(crate) struct LagReport(pub(crate) BTreeMap<(String, u32), BTreeMap<String, u64>>);
 
 impl LagReport {
     pub(super) fn encode(&self) -> Bytes {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::{join_all, join3};
-use tiebeam_api::PartitionStatus;
+use tiebeam_api::{ClusterView, PartitionStatus};
 use tiebeam_cluster::{Cluster, RequestError, Service};
 use tiebeam_subsystem::{CheckError, ClusterState};
 use tiebeam_wire::{ClusterVersion, NodeId};
@@ -84,9 +84,7 @@ impl Survey {
                 requests.push(ask(cluster, NodeId(member.id)));
             }
         }
-        let lag_requests: Vec<_> = cores.iter().map(|core| ask_for_lags(cluster, NodeId(core.id))).collect();
-        let (answers, lags) = futures::join!(join_all(requests), join_all(lag_requests));
-        let mut lags: BTreeMap<_, _> = lags.into_iter().flat_map(|report| report.0).collect();
+        let (answers, LagReport(mut lags)) = futures::join!(join_all(requests), collect_lags(cluster, &state.view));
 
         let mut all = Report::default();
         for (core, answer) in cores.into_iter().zip(answers) {
@@ -116,6 +114,14 @@ async fn ask(cluster: &Cluster, core: NodeId) -> Result<Report, CheckError> {
         Err(RequestError::Failed(_)) => Ok(Report::default()),
         answer => Ok(Report::decode(&answer?)?),
     }
+}
+
+/// Asks all cores of `view` that lead partitions for their lags.
+pub(crate) async fn collect_lags(cluster: &Cluster, view: &ClusterView) -> LagReport {
+    let statuses = view.members.iter().filter_map(|member| member.status.as_ref());
+    let leaders = statuses.filter(|status| !status.partitions.is_empty());
+    let requests: Vec<_> = leaders.map(|core| ask_for_lags(cluster, NodeId(core.id))).collect();
+    LagReport(join_all(requests).await.into_iter().flat_map(|report| report.0).collect())
 }
 
 /// Without an answer, all records after a group's offset count as open.

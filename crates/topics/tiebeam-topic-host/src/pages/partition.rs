@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use tiebeam_api::{GroupHealth, PartitionStatus, ProblemKind};
 use tiebeam_dashboard::PageError;
-use tiebeam_dashboard::report::Report;
+use tiebeam_dashboard::report::{OpenRecords, Report};
 use tiebeam_topics::catalog::{PartitionMeta, Retention, TopicMeta};
 use tiebeam_wire::{GroupId, NodeId};
 
@@ -18,6 +18,7 @@ pub(super) struct Partition<'a> {
     pub(super) health: Option<&'a GroupHealth>,
     /// None if its leader didn't report.
     pub(super) status: Option<&'a PartitionStatus>,
+    open_records: &'a OpenRecords,
 }
 
 impl Partition<'_> {
@@ -38,7 +39,7 @@ impl Partition<'_> {
 
     /// Returns how many kept records a consumer group hasn't handled.
     pub(super) fn lag_of(&self, group: &str) -> Option<u64> {
-        Some(lag(self.status?, self.offset_of(group).unwrap_or(0)))
+        Some(lag(self.status?, group, self.offset_of(group).unwrap_or(0), self.open_records))
     }
 }
 
@@ -70,6 +71,7 @@ pub(super) fn partitions_of<'a>(report: &'a Report, topic: &TopicMeta) -> Vec<Pa
         number,
         health: report.health.group(meta.group.0),
         status: reported.get(&number).copied(),
+        open_records: &report.open_records,
     });
     partitions.collect()
 }

@@ -46,7 +46,7 @@ pub(super) async fn detail(topics: Topics, context: &Context, address: &Address)
         .part("reader-problems", of_readers)
         .part("totals", totals(name, &report))
         .part("charts", html! { div.charts { (traffic::topic_charts(context.history(), name)) } })
-        .part("groups", groups(name, &partitions, members.as_ref()))
+        .part("groups", groups(name, &report, &partitions, members.as_ref()))
         .part("queues", queues)
         .part("partitions", partitions_table(address, Nodes(&report.view), &partitions)?)
         .part(
@@ -76,9 +76,9 @@ fn totals(name: &str, report: &Report) -> Markup {
     }
 }
 
-fn groups(topic: &str, partitions: &[Partition<'_>], members: Option<&Members>) -> Markup {
+fn groups(topic: &str, report: &Report, partitions: &[Partition<'_>], members: Option<&Members>) -> Markup {
     let reported: Vec<_> = partitions.iter().filter_map(|partition| partition.status).collect();
-    let mut lags = lags(&reported);
+    let mut lags = lags(&reported, &report.open_records);
     let kept: u64 = reported.iter().map(|status| status.end_offset.saturating_sub(status.start_offset)).sum();
     for group in members.into_iter().flat_map(Members::keys) {
         lags.entry(group.as_str()).or_insert(kept);
@@ -185,7 +185,7 @@ mod tests {
     fn groups_show_their_lag_in_words_also_before_their_first_commit() {
         let (report, topic) = degraded(3);
         let members = Members::from([("new".to_owned(), vec!["a".to_owned()])]);
-        let html = groups("orders", &partitions_of(&report, &topic), Some(&members)).into_string();
+        let html = groups("orders", &report, &partitions_of(&report, &topic), Some(&members)).into_string();
         for text in ["&lt;billing&gt;", "at least 1,729", "1,000 in partition 0", ">new<", "at least 2,000"] {
             assert!(html.contains(text), "{text}: {html}");
         }

@@ -45,7 +45,7 @@ pub(super) async fn components(context: &Context) -> Vec<Component> {
         let kept =
             topic.health.filter(|health| health.reported_partitions == health.partitions).map(|health| health.records);
         components.push(Component::new("topics", name).rate(rates.get(name), "new").count(kept, "kept"));
-        for (group, lag) in lags(&topic.partitions) {
+        for (group, lag) in lags(&topic.partitions, &report.open_records) {
             components.push(Component::new("groups", &format!("{name}/{group}")).count(Some(lag), "waiting"));
         }
     }
@@ -124,7 +124,7 @@ fn render(address: &Address, catalog: Option<&[TopicMeta]>, report: &Report, rat
             div.scroll { table {
                 thead { tr { th { "Topic" } th { "State" } th.n { "Partitions" } th.n { "Replicas" } th.n { "Records" } th.n { "Size" }
                              th.n { "Records per second" } th { "Consumer groups" } th { "Retention" } } }
-                tbody { @for (name, topic) in rows { (row(name, topic, rates.get(*name).copied())) } }
+                tbody { @for (name, topic) in rows { (row(name, topic, report, rates.get(*name).copied())) } }
             } }
         }
         (pager(first, next))
@@ -133,8 +133,8 @@ fn render(address: &Address, catalog: Option<&[TopicMeta]>, report: &Report, rat
     View::new("topics", "Topics").part("filter", filter).part("topics", content)
 }
 
-fn row(name: &str, topic: &Row<'_>, rate: Option<f64>) -> Markup {
-    let mut lags: Vec<_> = lags(&topic.partitions).into_iter().collect();
+fn row(name: &str, topic: &Row<'_>, report: &Report, rate: Option<f64>) -> Markup {
+    let mut lags: Vec<_> = lags(&topic.partitions, &report.open_records).into_iter().collect();
     lags.sort_by_key(|(_, lag)| Reverse(*lag));
     let is_partial = topic.health.is_some_and(|health| health.reported_partitions < health.partitions);
 

@@ -57,7 +57,7 @@ pub(super) fn record(report: &Report, sample: &mut Sample) {
             continue;
         }
 
-        let traffic = Traffic { rate, lag: lags(partitions).values().sum() };
+        let traffic = Traffic { rate, lag: lags(partitions, &report.open_records).values().sum() };
         total.rate += traffic.rate;
         total.lag += traffic.lag;
         if traffic != Traffic::default() {
