@@ -147,6 +147,10 @@ impl Registry {
         if draft.parsed.schema.format() == Format::Avro {
             self.require_version(ClusterVersion::V4, "Avro")?;
         }
+        // Earlier releases couldn't read the stored schema.
+        if draft.parsed.schema.needs_java_rules() {
+            self.require_version(ClusterVersion::V5, "an Avro schema that only Java accepts")?;
+        }
 
         let kv = &self.cache.kv;
         for _ in 0..ATTEMPTS {

@@ -26,6 +26,7 @@ const REFERENCED_BYTES_MAX: usize = 2 * 1024 * 1024;
 pub(crate) struct AvroSchema {
     layout: Layout,
     pub(crate) canonical: String,
+    pub(crate) needs_java_rules: bool,
 }
 
 impl AvroSchema {
@@ -38,7 +39,9 @@ impl AvroSchema {
         let own = Document::parse(text)?;
         let references = references.iter().map(|source| Document::parse(&source.text));
         let references: Vec<_> = references.collect::<Result<_, _>>()?;
-        Ok(Self { layout: parser::parse(&own, &references)?, canonical: own.canonical() })
+        let layout = parser::parse(&own, &references)?;
+        let needs_java_rules = own.has_ignored_text || parser::needs_java_rules(&own.json, &mut own.defined.clone());
+        Ok(Self { layout, canonical: own.canonical(), needs_java_rules })
     }
 
     pub(crate) fn record_name(&self) -> Option<&str> {

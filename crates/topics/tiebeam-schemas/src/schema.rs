@@ -98,6 +98,12 @@ impl Schema {
         }
     }
 
+    /// Returns whether this is a schema that Avro for Java accepts, and Avro's specification doesn't.
+    #[must_use]
+    pub const fn needs_java_rules(&self) -> bool {
+        matches!(&self.0, Parsed::Avro(schema) if schema.needs_java_rules)
+    }
+
     /// Returns the name after which serializers can name the subject of a key or value: the full name of its record or
     /// its message, or the title of a JSON Schema.
     #[must_use]

@@ -22,13 +22,17 @@ pub(super) struct Document {
     pub(super) json: Value,
     /// The names of the types that it defines.
     pub(super) defined: BTreeSet<String>,
+    /// Whether its text has comments, or attributes of a type that Java ignores.
+    pub(super) has_ignored_text: bool,
 }
 
 impl Document {
     pub(super) fn parse(text: &str) -> Result<Self, InvalidSchema> {
-        let parsed = serde_json::from_str::<Value>(&without_comments(text.trim_start_matches('\u{feff}')));
+        let text = text.trim_start_matches('\u{feff}');
+        let stripped = without_comments(text);
+        let parsed = serde_json::from_str::<Value>(&stripped);
         let mut json = parsed.map_err(|error| InvalidSchema::new(format!("it isn't JSON: {error}")))?;
-        let mut document = Self::default();
+        let mut document = Self { has_ignored_text: stripped != text, ..Self::default() };
         document.normalize(&mut json, "", 0)?;
         json.sort_all_objects();
         Ok(Self { json, ..document })
@@ -66,7 +70,10 @@ impl Document {
 
     /// Completes the name and the aliases of a type, and returns its namespace.
     fn define(&mut self, object: &mut Map<String, Value>, enclosing: &str) -> Result<String, InvalidSchema> {
+        let attributes = object.len();
         remove_ignored(object);
+        self.has_ignored_text |= object.len() < attributes;
+
         let declared = object.remove("namespace");
         let Some(Value::String(name)) = object.get_mut("name") else {
             return Err(InvalidSchema::new("a record, an enum or a fixed type has no name"));

@@ -26,6 +26,29 @@ pub(super) fn parse(own: &Document, references: &[Document]) -> Result<Layout, I
     Ok(Layout { root, named: parser.named.into_values().collect() })
 }
 
+/// Returns whether only Java's rules allow `schema`: it has a name that the specification forbids, or uses a type before
+/// its definition. `pending` has the types that it defines, and that haven't begun yet.
+pub(super) fn needs_java_rules(schema: &Value, pending: &mut BTreeSet<String>) -> bool {
+    match schema {
+        Value::String(name) => pending.contains(name),
+        Value::Array(branches) => branches.iter().any(|branch| needs_java_rules(branch, pending)),
+        Value::Object(object) => {
+            let name = object.get("name").and_then(Value::as_str).unwrap_or_default();
+            pending.remove(name);
+
+            let symbols = schema["symbols"].as_array().into_iter().flatten().filter_map(Value::as_str);
+            let mut parts = ["type", "fields", "items", "values"].iter().filter_map(|key| object.get(*key));
+            !symbols.chain(name.split('.')).all(is_standard_name) || parts.any(|part| needs_java_rules(part, pending))
+        }
+        _ => false,
+    }
+}
+
+fn is_standard_name(name: &str) -> bool {
+    !name.starts_with(|first: char| first.is_ascii_digit())
+        && name.chars().all(|next| next.is_ascii_alphanumeric() || matches!(next, '_' | '-'))
+}
+
 struct Parser<'a> {
     /// The index of each type that a document defines, by its name there.
     indexes: BTreeMap<&'a str, usize>,

@@ -100,6 +100,22 @@ fn schema_that_java_takes_converts_with_its_real_names() {
     assert_eq!(schema.record_name(&encoded).unwrap(), "2024.läden$.Maß");
 }
 
+#[test]
+fn only_foreign_names_early_uses_and_ignored_text_need_the_rules_of_java() {
+    let field = |name: &str, kind: Value| json!({ "name": name, "type": kind });
+    let color = json!({ "type": "enum", "name": "Color", "symbols": ["RED"] });
+    for (schema, needs_java_rules) in [
+        (record("a-b.A", &json!([field("next", json!(["null", "A"]))])), false),
+        (record("A", &json!([field("a", color.clone()), field("b", json!("Color"))])), false),
+        (record("A", &json!([field("a", json!("Color")), field("b", color)])), true),
+        (record("A", &json!([field("größe", json!("int"))])), true),
+        (record("2024.A", &json!([])), true),
+        (json!({ "type": "fixed", "name": "A", "size": 1, "doc": null }), true),
+    ] {
+        assert_eq!(parse(&schema).needs_java_rules(), needs_java_rules, "{schema}");
+    }
+}
+
 /// Java's serializers look a schema up in the form that Java writes, which has no such doc.
 #[test]
 fn doc_that_is_null_makes_no_other_schema() {
