@@ -25,9 +25,12 @@ const WITHOUT_PLACE: ProblemType = ProblemType::warning("workflows_without_place
 /// Running instances of a Rust workflow have taken steps for the entries of a `HashMap` or a `HashSet`, so they may
 /// repeat some entries and skip others. An instance is found when its code next runs.
 const HASH_ORDER: ProblemType = ProblemType::critical("workflows_in_hash_order", "definition", Area::Workflows);
+/// A map has ended before its items, and its `ResultWriter` couldn't write the files. This is reported until a day after
+/// the end of the instance.
+const UNWRITTEN_RESULTS: ProblemType = ProblemType::warning("map_results_unwritten", "definition", Area::Workflows);
 
 pub(crate) const TYPES: &[ProblemType] =
-    &[FAILED, COMPENSATION_FAILING, UNATTENDED, WITHOUT_CODE, WITHOUT_PLACE, HASH_ORDER];
+    &[FAILED, COMPENSATION_FAILING, UNATTENDED, WITHOUT_CODE, WITHOUT_PLACE, HASH_ORDER, UNWRITTEN_RESULTS];
 
 /// How long the tasks of an activity may wait while no worker takes any, in milliseconds.
 const UNATTENDED_MS_MAX: i64 = 60_000;
@@ -37,16 +40,19 @@ pub(crate) fn of_partitions(partitions: &[Group<Partition>], now_ms: i64) -> Vec
     let mut dead_letters = BTreeMap::<String, DeadLetters>::new();
     let mut compensations = BTreeMap::new();
     let mut in_hash_order = BTreeMap::new();
+    let mut unwritten = BTreeMap::new();
     for group in partitions {
         for (name, letters) in group.read(Partition::dead_letters) {
             dead_letters.entry(name).or_default().merge(letters);
         }
         compensations.extend(group.read(|partition| partition.failing_compensations(now_ms)));
         in_hash_order.extend(group.read(Partition::instances_in_hash_order));
+        unwritten.extend(group.read(|partition| partition.instances_with_unwritten_results(now_ms)));
     }
     let mut problems: Vec<_> = dead_letters.iter().map(|(name, letters)| failed(name, letters)).collect();
     problems.extend(compensations.iter().map(|(name, failing)| compensation_failing(name, failing)));
     problems.extend(in_hash_order.iter().map(|(name, id)| hash_order(name, id)));
+    problems.extend(unwritten.iter().map(|(name, id)| unwritten_results(name, id)));
     problems.extend(task_backlogs(partitions).iter().filter_map(|(name, tasks)| unattended(name, tasks, now_ms)));
     problems
 }
@@ -128,6 +134,13 @@ fn hash_order(name: &str, id: &str) -> ClusterProblem {
     let remedy = "sort the entries in the code; cancel the instances with the attribute tiebeam.hash-order, and check \
                   their effects";
     HASH_ORDER.of(name, what, remedy).because(format!("{id} is one of them"))
+}
+
+fn unwritten_results(name: &str, id: &str) -> ClusterProblem {
+    let what = format!("the results of an unfinished map of {name} weren't written");
+    let remedy = "tiebeam workflow list --attribute tiebeam.unwritten-results=true; tiebeam workflow map-items shows \
+                  which items were done, and the log has the error";
+    UNWRITTEN_RESULTS.of(name, what, remedy).because(format!("the files of {id} are missing"))
 }
 
 fn unattended(activity: &str, tasks: &TaskBacklog, now_ms: i64) -> Option<ClusterProblem> {

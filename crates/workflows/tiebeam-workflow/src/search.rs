@@ -29,6 +29,12 @@ pub(crate) const TRUNCATED_ROWS_ATTRIBUTE: &str = "tiebeam.truncated-rows";
 /// The attribute of an instance whose code has taken steps in the order of a hash map. Its value is `true`.
 pub(crate) const HASH_ORDER_ATTRIBUTE: &str = "tiebeam.hash-order";
 
+/// The attribute of a parent that names the last child for which it had to wait because something was stuck.
+pub(crate) const STUCK_CHILD_ATTRIBUTE: &str = "tiebeam.stuck-child";
+
+/// The attribute of an instance with an unfinished map whose files couldn't be written. Its value is `true`.
+pub(crate) const UNWRITTEN_RESULTS_ATTRIBUTE: &str = "tiebeam.unwritten-results";
+
 /// The attribute that has the token of an instance's last redrive.
 pub(crate) const REDRIVE_ATTRIBUTE: &str = "tiebeam.redrive";
 

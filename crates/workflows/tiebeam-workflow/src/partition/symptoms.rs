@@ -9,7 +9,7 @@ use super::{Partition, rows};
 use crate::compensation;
 use crate::event::Event;
 use crate::query::{InstanceDetails, Status};
-use crate::search::{HASH_ORDER_ATTRIBUTE, Search};
+use crate::search::{HASH_ORDER_ATTRIBUTE, Search, UNWRITTEN_RESULTS_ATTRIBUTE};
 
 /// The number of a definition's compensating instances that are examined, beside those in memory.
 const SAMPLE_MAX: usize = 16;
@@ -25,6 +25,9 @@ const CODE_ATTEMPTS_MIN: u32 = 8;
 
 /// How long a compensation in code may go without an event, in milliseconds.
 const COMPENSATION_MS_MAX: i64 = 60_000;
+
+/// How long unwritten results are reported after the end of their instance, in milliseconds.
+const UNWRITTEN_RESULTS_MS_MAX: i64 = 24 * 60 * 60 * 1_000;
 
 /// The instances of one definition that are stuck or have failed, and that nobody has resolved.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -111,6 +114,17 @@ impl Partition {
         let search = Search::default().attribute(HASH_ORDER_ATTRIBUTE, "true").status(Status::Running);
         let (found, _) = self.search(&search);
         found.into_iter().map(|found| (found.details.view.definition, found.details.view.id)).collect()
+    }
+
+    /// Returns the id of a recent instance of each definition that couldn't write the results of an unfinished map.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn instances_with_unwritten_results(&self, now_ms: i64) -> BTreeMap<String, String> {
+        let (found, _) = self.search(&Search::default().attribute(UNWRITTEN_RESULTS_ATTRIBUTE, "true"));
+        let recent = found.into_iter().map(|found| found.details).filter(|details| {
+            !details.view.status.is_finished() || now_ms.saturating_sub(details.finished_ms) < UNWRITTEN_RESULTS_MS_MAX
+        });
+        recent.map(|details| (details.view.definition, details.view.id)).collect()
     }
 
     /// Returns the tasks that wait for a worker, for each activity that has any.

@@ -8,6 +8,8 @@ use tiebeam_states::execution::TaskRequest;
 
 use super::Runner;
 use crate::binding::Dispatched;
+use crate::operation::Operation;
+use crate::search::UNWRITTEN_RESULTS_ATTRIBUTE;
 use crate::task::TaskError;
 
 /// How long an execution waits until the results of an unfinished map are written.
@@ -50,7 +52,7 @@ impl Runner {
         for map in maps {
             match map {
                 Ok(files) => writes.push(self.save_map(files)),
-                Err(error) => self.warn_of_unsaved_map(&error),
+                Err(error) => self.report_unsaved_map(error.to_string()).await,
             }
         }
         join_all(writes).await;
@@ -60,7 +62,7 @@ impl Runner {
         tracing::debug!(instance = self.id, files = files.len(), "map ends unfinished, writing its results so far");
         let written = tiebeam_world::timeout(WRITE_TIMEOUT, self.write_files(files)).await;
         if let Err(error) = written.unwrap_or(Err(WriteError::TimedOut)) {
-            self.warn_of_unsaved_map(&error);
+            self.report_unsaved_map(error.to_string()).await;
         }
     }
 
@@ -77,11 +79,18 @@ impl Runner {
         Ok(())
     }
 
-    fn warn_of_unsaved_map(&self, error: &dyn Display) {
+    async fn report_unsaved_map(&self, error: String) {
         tracing::warn!(
             instance = self.id,
-            %error,
+            error,
             "results of an unfinished map weren't written; hint: tiebeam workflow map-items lists its items"
         );
+
+        let attributes = [(UNWRITTEN_RESULTS_ATTRIBUTE.to_owned(), true.to_string())].into();
+        let operation = Operation::SetAttributes { id: self.id.clone(), attributes };
+        // After an error the record fails too, so the next run comes here again.
+        if let Err(error) = self.proposer.propose_operation(operation).await {
+            tracing::debug!(instance = self.id, %error, "unwritten results not reported");
+        }
     }
 }

@@ -13,6 +13,7 @@ use crate::task::{TaskCall, TaskError, TaskRunner};
 #[derive(Default)]
 struct Bank {
     is_open: std::sync::atomic::AtomicBool,
+    is_bucket_down: std::sync::atomic::AtomicBool,
     files: Mutex<Vec<(String, String)>>,
 }
 
@@ -20,6 +21,9 @@ impl TaskRunner for Bank {
     fn run(&self, task: TaskCall) -> BoxFuture<'static, Result<Value, TaskError>> {
         let text = |name| task.input.get(name).and_then(Value::as_str);
         if let Some((key, body)) = text("Key").zip(text("Body")) {
+            if self.is_bucket_down.load(Ordering::SeqCst) {
+                return ready(Err(TaskError::new("S3.ServiceUnavailable", "down"))).boxed();
+            }
             self.files.lock().unwrap().push((key.rsplit('/').next().unwrap().to_owned(), body.to_owned()));
         } else if task.input.as_i64().is_some_and(|item| item >= 3) && !self.is_open.load(Ordering::SeqCst) {
             return pending().boxed();
@@ -69,6 +73,24 @@ async fn map_that_times_out_writes_its_results_so_far() {
     log.until(|p| p.counts().running == 0).await;
     assert!(log.result("i").starts_with("Failed States.Timeout"), "{}", log.result("i"));
     assert_eq!(bank.take_results(), SO_FAR);
+}
+
+#[tokio::test(start_paused = true)]
+async fn results_that_cannot_be_written_are_reported_for_a_day() {
+    const DAY_MS: i64 = 86_400_000;
+
+    for is_bucket_down in [false, true] {
+        let (log, bank, _engine) = start(payroll()).await;
+        bank.is_bucket_down.store(is_bucket_down, Ordering::SeqCst);
+        tiebeam_world::sleep(Duration::from_secs(1)).await;
+        log.cancel("i");
+        log.until(|p| p.status("i") == Some(Status::Cancelled)).await;
+
+        let now_ms = tiebeam_world::wall_clock_ms();
+        let reported = |at_ms| Vec::from_iter(log.read(|p| p.instances_with_unwritten_results(at_ms)).into_values());
+        assert_eq!(reported(now_ms) == ["i"], is_bucket_down);
+        assert!(reported(now_ms + 2 * DAY_MS).is_empty());
+    }
 }
 
 /// Also fails if the replay before the redrive writes the earlier files again.
