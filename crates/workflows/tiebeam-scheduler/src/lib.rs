@@ -27,6 +27,7 @@ mod pages;
 mod provider;
 mod report;
 mod round;
+mod rounding;
 mod runs;
 mod scheduler;
 mod schedules;

@@ -181,7 +181,7 @@ fn facts(schedule: &ScheduleView) -> Markup {
                 @if schedule.next_runs.is_empty() { (unknown()) }
                 @for next in &schedule.next_runs { div { (next.local) } }
             }
-            @if let Some(input) = &spec.input { dt { "Input" } dd { (data(input.to_string().as_bytes())) } }
+            @if let Some(input) = spec.input_text() { dt { "Input" } dd { (data(input.as_bytes())) } }
         }
     }
 }

@@ -108,7 +108,7 @@ pub(crate) async fn decide(
 }
 
 /// Looks which run is at work, if the overlap policy depends on it. A stuck instance is a dead letter like a failed
-/// one, and counts only once it is retried.
+/// one, and counts only once it is retried. The same holds for a run that waits for a stuck child.
 pub(crate) async fn update_running(workflows: &Workflows, schedule: &mut StoredSchedule) -> Result<(), WorkflowsError> {
     let StoredSchedule { spec, runs, .. } = schedule;
     if spec.overlap == Overlap::Allow {
@@ -116,7 +116,7 @@ pub(crate) async fn update_running(workflows: &Workflows, schedule: &mut StoredS
     }
     if let Some(running) = &runs.running {
         let status = workflows.status(&running.id).await?.map(|instance| instance.status);
-        if status.is_some_and(|status| AT_WORK.contains(&status)) {
+        if status.is_some_and(|status| AT_WORK.contains(&status)) && !workflows.needs_operator(&running.id).await? {
             return Ok(());
         }
         // An instance that was removed can't be retried either.
@@ -135,13 +135,12 @@ async fn find_unfinished(workflows: &Workflows, spec: &ScheduleSpec) -> Result<O
     for status in AT_WORK {
         let mut search = Search::default().attribute(ATTRIBUTE, &spec.name).status(status);
         search.limit = 1;
-        if let Some(found) = workflows.search(&search).await?.pop() {
-            return Ok(Some(Running {
-                id: found.details.view.id,
-                is_cancelled: false,
-                is_backfill: false,
-                is_delayed: false,
-            }));
+        while let Some(found) = workflows.search(&search).await?.pop() {
+            search = search.after(&found);
+            let id = found.details.view.id;
+            if !workflows.needs_operator(&id).await? {
+                return Ok(Some(Running { id, is_cancelled: false, is_backfill: false, is_delayed: false }));
+            }
         }
     }
     Ok(None)
@@ -207,7 +206,7 @@ async fn start(
     run: &DueRun,
     Selection { version, mut attributes }: Selection,
 ) -> Result<(), StartFailure> {
-    let input = spec.input.as_ref().map_or_else(|| "{}".to_owned(), ToString::to_string);
+    let input = spec.input_text().unwrap_or_else(|| "{}".to_owned());
     let id = run.id(spec);
     let input = input.replace(TIME_PLACEHOLDER, &timetable.format(run.due_ms));
     attributes.insert(ATTRIBUTE.to_owned(), spec.name.clone());
@@ -260,6 +259,11 @@ mod tests {
     use crate::backfill::Backfill;
 
     const HOUR_MS: i64 = 3_600_000;
+
+    /// Is stuck a minute after the signal `go`.
+    const STUCK: &str = "StartAt: A\nStates:\n  A: {Type: Task, Resource: 'signal:go', Next: B, Compensate: \
+        {Resource: 'signal:undo', TimeoutSeconds: 60, Retry: [{ErrorEquals: [States.ALL], MaxAttempts: 0}]}}\n  \
+        B: {Type: Fail}\n";
 
     /// An hourly schedule whose runs wait for the signal `go`.
     struct Hourly {
@@ -320,10 +324,6 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn stuck_run_holds_back_later_ones_only_while_it_is_retried() {
-        const STUCK: &str = "StartAt: A\nStates:\n  A: {Type: Task, Resource: 'signal:go', Next: B, Compensate: \
-            {Resource: 'signal:undo', TimeoutSeconds: 60, Retry: [{ErrorEquals: [States.ALL], MaxAttempts: 0}]}}\n  \
-            B: {Type: Fail}\n";
-
         for overlap in [Overlap::Skip, Overlap::QueueOne, Overlap::QueueAll, Overlap::Cancel] {
             let mut hourly = Hourly::new(overlap, 0).await;
             hourly.kit.workflows().deploy("stuck", STUCK).await.unwrap();
@@ -341,6 +341,75 @@ mod tests {
             hourly.kit.workflows().retry(&hourly.id(1)).await.unwrap();
             assert_eq!(hourly.run_at(3).await, None, "{overlap}");
         }
+    }
+
+    /// Returns a definition that waits for the instance `CHILD:only`, at most for `timeout_seconds`, and then for `go`.
+    fn parent_of(child: &str, timeout_seconds: u32) -> String {
+        let machine = format!("{}stateMachine:{child}", tiebeam_workflow::AWS_ARN_PREFIX);
+        let definition = serde_json::json!({"StartAt": "A", "States": {
+            "A": {"Type": "Task", "Resource": "arn:aws:states:::states:startExecution.sync", "Next": "B",
+                "Parameters": {"StateMachineArn": machine, "Name": "only"}, "TimeoutSeconds": timeout_seconds,
+                "Catch": [{"ErrorEquals": ["States.Timeout"], "Next": "B"}]},
+            "B": {"Type": "Task", "Resource": "signal:go", "End": true}}});
+        definition.to_string()
+    }
+
+    /// Starts `workflow` as the run of the first hour, and makes its descendant `stuck:only` stuck.
+    async fn with_stuck_child(overlap: Overlap, workflow: &str) -> Hourly {
+        let mut hourly = Hourly::new(overlap, 0).await;
+        let workflows = hourly.kit.workflows();
+        workflows.deploy("stuck", STUCK).await.unwrap();
+        workflows.deploy("parent", &parent_of("stuck", 86_400)).await.unwrap();
+        workflows.deploy("impatient", &parent_of("stuck", 600)).await.unwrap();
+        workflows.deploy("grandparent", &parent_of("parent", 86_400)).await.unwrap();
+
+        hourly.schedule.spec.workflow = Some(workflow.to_owned());
+        assert_eq!(hourly.run_at(1).await, Some(1));
+        hourly.schedule.spec.workflow = Some("waits".to_owned());
+
+        hourly.kit.skip(Duration::from_secs(10)).await;
+        hourly.kit.workflows().signal("stuck:only", "go", "{}").await.unwrap();
+        hourly.kit.skip(Duration::from_secs(120)).await;
+        hourly
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn run_holds_back_no_later_ones_while_its_child_is_stuck() {
+        for overlap in [Overlap::Skip, Overlap::QueueOne, Overlap::QueueAll, Overlap::Cancel] {
+            let mut hourly = with_stuck_child(overlap, "parent").await;
+            assert_eq!(hourly.run_at(2).await, Some(2), "{overlap}");
+
+            hourly.finish(2).await;
+            hourly.kit.workflows().retry("stuck:only").await.unwrap();
+            assert_eq!(hourly.run_at(3).await, None, "{overlap}");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn stuck_grandchild_is_noticed_within_an_hour() {
+        let mut hourly = with_stuck_child(Overlap::Skip, "grandparent").await;
+        hourly.kit.skip(Duration::from_hours(1)).await;
+        assert_eq!(hourly.run_at(2).await, Some(2));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn run_that_goes_on_without_its_stuck_child_is_at_work() {
+        let mut hourly = with_stuck_child(Overlap::Skip, "impatient").await;
+        hourly.kit.skip(Duration::from_secs(900)).await;
+        let child = hourly.kit.workflows().status("stuck:only").await.unwrap().unwrap();
+        assert_eq!(child.status, Status::Stuck);
+        assert_eq!(hourly.run_at(2).await, None);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn input_as_text_keeps_its_long_numbers() {
+        let mut hourly = Hourly::new(Overlap::Skip, 0).await;
+        hourly.schedule.spec.input_json = Some(r#"[25000000000000000001,"{{scheduled_time}}"]"#.to_owned());
+        hourly.schedule = StoredSchedule::decode("a", &hourly.schedule.encode()).unwrap();
+        hourly.run_at(1).await;
+
+        let run = hourly.kit.workflows().details(&hourly.id(1)).await.unwrap().unwrap();
+        assert_eq!(run.input, r#"[25000000000000000001,"1970-01-01T01:00:00Z"]"#);
     }
 
     #[tokio::test(start_paused = true)]

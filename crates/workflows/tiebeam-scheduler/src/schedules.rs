@@ -14,6 +14,7 @@ use tiebeam_workflow::Workflows;
 use crate::backfill::Backfill;
 use crate::error::ScheduleError;
 use crate::report::Reporter;
+use crate::rounding;
 use crate::runs::{DueRun, REASON_BYTES_MAX, Trigger};
 use crate::store::{self, SCHEDULES, StoredSchedule};
 use crate::timetable::Timetable;
@@ -93,6 +94,9 @@ impl Schedules {
             if spec.cron.as_deref().is_some_and(cron::needs_version_4) {
                 self.require_version(ClusterVersion::V4, "this form of a cron expression").await?;
             }
+            if spec.input_json.is_some() {
+                self.require_version(ClusterVersion::V5, "a schedule with input_json").await?;
+            }
             self.check_target(&spec).await?;
 
             let mut applied =
@@ -101,6 +105,7 @@ impl Schedules {
                 tracing::warn!(schedule = spec.name, "{warning}");
                 applied.warnings.push(warning);
             }
+            applied.warnings.extend(spec.input.as_ref().and_then(rounding::warning));
             Ok(applied)
         })
     }

@@ -88,7 +88,7 @@ impl ChildWorkflow {
         let workflows = parent.workflows;
         if let Some(earlier) = earlier
             && details(workflows, id).await.is_none()
-            && let Some(earlier) = wait_until_stopped(workflows, &newest(workflows, earlier).await).await
+            && let Some(earlier) = wait_until_stopped(parent, &newest(workflows, earlier).await).await
         {
             if earlier.view.status == Status::Completed {
                 tracing::debug!(child = earlier.view.id, parent = parent.id, "earlier child has completed the work");
@@ -179,7 +179,7 @@ impl ChildWorkflow {
         let mut id = id.to_owned();
         let mut may_predate_attempt = matches!(started, Started::Before(_));
         loop {
-            let child = wait_until_stopped(workflows, &id).await?;
+            let child = wait_until_stopped(parent, &id).await?;
             match child.view.status {
                 Status::Completed => return Some(child),
                 Status::Stuck => {
@@ -291,12 +291,16 @@ async fn newest(workflows: &Workflows, id: &str) -> String {
 }
 
 /// Waits until a child has ended or is stuck. Returns `None` if it was removed.
-async fn wait_until_stopped(workflows: &Workflows, id: &str) -> Option<InstanceDetails> {
+async fn wait_until_stopped(parent: &Parent<'_>, id: &str) -> Option<InstanceDetails> {
+    let workflows = parent.workflows;
     loop {
         let mut child = until_answered(id, || workflows.wait(id, WAIT_TIMEOUT)).await?;
         if child.view.status != Status::Completed {
             // A replica that lags behind may have answered with the end from before a revival.
             child = details(workflows, id).await?;
+        }
+        if !child.view.status.is_finished() {
+            workflows.note_stuck_child(parent.id, id).await;
         }
         if child.view.status.is_finished() || child.view.status == Status::Stuck {
             return Some(child);
@@ -320,6 +324,9 @@ pub(crate) async fn abandon(workflows: Workflows, id: String, parent: String) {
     // It may fail before it reads the request.
     if let Ok(Some(child)) = workflows.wait(&id, CANCEL_TIMEOUT).await {
         resolve_failure(&workflows, &child, &parent).await;
+        if child.view.status == Status::Stuck {
+            workflows.forget_stuck_child(&parent).await;
+        }
     }
 }
 

@@ -18,6 +18,7 @@ mod search;
 mod signal_with_start;
 mod signals;
 mod start_and_wait;
+mod stuck_children;
 mod tasks;
 mod transfer;
 

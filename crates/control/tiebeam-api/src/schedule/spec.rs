@@ -44,6 +44,10 @@ pub struct ScheduleSpec {
     /// Default: an empty object.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub input: Option<Value>,
+    /// Instead of `input`: the input as JSON text, which each run gets as it is written. `input` rounds numbers that
+    /// fit neither a 64-bit integer nor a double.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub input_json: Option<String>,
     /// A cron expression: minute, hour, day of the month, month and day of the week. It may also be
     /// `cron(...)` or `rate(...)` as in Amazon EventBridge.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -144,6 +148,18 @@ impl ScheduleSpec {
         Self { input: Some(input.into()), ..self }
     }
 
+    /// Sets the input of each run as JSON text, whose numbers keep all their digits.
+    #[must_use]
+    pub fn input_json(self, json: impl Into<String>) -> Self {
+        Self { input_json: Some(json.into()), ..self }
+    }
+
+    /// Returns the input as JSON text, in whichever way it is given.
+    #[must_use]
+    pub fn input_text(&self) -> Option<String> {
+        self.input_json.clone().or_else(|| self.input.as_ref().map(ToString::to_string))
+    }
+
     /// Sets the policy for overlapping runs.
     #[must_use]
     pub fn overlap(self, overlap: Overlap) -> Self {
@@ -191,6 +207,11 @@ impl ScheduleSpec {
         let is_shallow = self.input.as_ref().is_none_or(|input| has_depth_within(input, INPUT_DEPTH_MAX));
         require!(is_shallow, "input", "it is nested more than {INPUT_DEPTH_MAX} levels deep");
         check_size(self)?;
+        if let Some(json) = &self.input_json {
+            require!(self.input.is_none(), "input_json", "expected either input or input_json");
+            let error = serde_json::from_str::<Value>(json).err().map(|error| error.to_string());
+            require!(error.is_none(), "input_json", "it is no JSON: {}", error.unwrap_or_default());
+        }
         check_name(&self.name)?;
         let has_target = self.workflow.is_some() != self.workflow_code.is_some();
         require!(
@@ -289,6 +310,8 @@ mod tests {
             (json!({ "missed": "skip", "missed_within": "1h" }), "missed_within: it has no effect"),
             (json!({ "missed_within": "30s" }), "missed_within: runs count as missed only after 1m"),
             (json!({ "input": nested(INPUT_DEPTH_MAX + 1) }), "input: it is nested more than 100 levels deep"),
+            (json!({ "input": 1, "input_json": "1" }), "input_json: expected either input or input_json"),
+            (json!({ "input_json": "{" }), "input_json: it is no JSON: EOF"),
             (json!({ "input": "a".repeat(40_000) }), "the file: it has 40"),
         ] {
             let error = with(changes).unwrap_err();
