@@ -47,7 +47,7 @@ impl Cluster {
     }
 
     /// Waits until a route has this state, lag and number of dead letters.
-    fn until_route(&self, name: &str, state: RouteState, lag: u64, dead_letters: u64) -> RouteView {
+    pub(crate) fn until_route(&self, name: &str, state: RouteState, lag: u64, dead_letters: u64) -> RouteView {
         let read = || {
             let printed = self.edge().tiebeam(&["route", "show", name, "--output", "json"]).1;
             serde_json::from_str::<RouteView>(&printed).map_err(|_| printed)
@@ -328,6 +328,23 @@ fn operator_follows_the_hints_to_skip_a_waiting_record_and_to_discard_its_letter
 }
 
 #[test]
+fn dead_letter_keeps_its_idempotency_key_after_its_source_is_deleted() {
+    let endpoint = Endpoint::start(|_, calls| (if calls == 1 { 400 } else { 200 }, String::new()));
+    let cluster = cluster_with_hook(&endpoint);
+    cluster.publish("in", &[json!("order")]);
+    cluster.until_route("hook", RouteState::Running, 0, 1);
+
+    cluster.expect(&["topic", "create", "other"], 0, "");
+    let hook = route("hook", "topic = 'other'", &format!("webhook = 'http://{}/'", endpoint.address()));
+    cluster.apply_route(&hook, 0, "version 2 is stored");
+    cluster.expect(&["topic", "delete", "in"], 0, "");
+    cluster.expect(&["route", "redrive", "hook"], 0, "sends again: 1");
+
+    let requests = poll_until(|| endpoint.requests(), |requests| requests.len() == 2);
+    assert_eq!(requests[1].key, requests[0].key);
+}
+
+#[test]
 fn bad_records_of_the_only_key_become_dead_letters_when_a_later_one_succeeds() {
     let endpoint = Endpoint::start(|request, _| (if request.body == "bad" { 500 } else { 200 }, String::new()));
     let cluster = cluster_with_hook(&endpoint);
@@ -336,6 +353,21 @@ fn bad_records_of_the_only_key_become_dead_letters_when_a_later_one_succeeds() {
     cluster.until_route("hook", RouteState::Running, 0, 2);
     let taken: Vec<_> = bodies(&endpoint).into_iter().skip_while(|body| body == "bad").collect();
     assert_eq!(taken, [1, 2]);
+}
+
+#[test]
+#[expect(clippy::disallowed_methods, reason = "the webhook answers in real time")]
+fn bad_record_of_the_only_key_becomes_a_dead_letter_also_if_it_fails_slowly_behind_a_proxy() {
+    let endpoint = Endpoint::start(|request, _| {
+        if request.body != "bad" {
+            return (200, String::new());
+        }
+        std::thread::sleep(Duration::from_millis(1_100));
+        (502, String::new())
+    });
+    let cluster = cluster_with_hook(&endpoint);
+    cluster.publish("in", &[json!("bad"), json!(1)]);
+    cluster.until_route("hook", RouteState::Running, 0, 1);
 }
 
 #[test]

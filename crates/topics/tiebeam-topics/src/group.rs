@@ -63,7 +63,7 @@ pub use self::dead_letter::{
 };
 pub use self::delivery::Delivery;
 #[doc(hidden)]
-pub use self::forward::{Batching, Forwarder, Handled, Handler, OutageError, SuspectError};
+pub use self::forward::{Batching, Forwarder, Handled, Handler, OutageError};
 #[doc(hidden)]
 pub use self::letters::DeadLetters;
 pub use self::options::{ConsumeOptions, GroupStart};

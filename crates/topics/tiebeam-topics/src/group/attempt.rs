@@ -13,7 +13,7 @@ use tiebeam_world::error_chain;
 use super::breaker::{Call, Verdict};
 use super::context::Context;
 use super::delivery::Delivery;
-use super::forward::{Handled, OutageError, SuspectError};
+use super::forward::{Handled, OutageError};
 use super::permanent_error::is_permanent;
 use super::window::{Evidence, Failure, Window};
 use crate::Offset;
@@ -46,14 +46,19 @@ pub(super) struct Failed {
     verdict: Option<Verdict>,
 }
 
+impl Failed {
+    /// Returns whether the record surely isn't the cause.
+    pub(super) fn is_outage(&self) -> bool {
+        self.cause == Cause::Target
+    }
+}
+
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Cause {
     /// The handler returned a [`PermanentError`](super::PermanentError).
     Record,
     /// The handler returned an [`OutageError`].
     Target,
-    /// The handler returned a [`SuspectError`].
-    Suspect,
     Panic,
     Unknown,
 }
@@ -87,7 +92,6 @@ impl Context {
                 }
                 Ok(Ok(Err(error))) if is_permanent(&*error) => (Cause::Record, error_chain(&*error)),
                 Ok(Ok(Err(error))) if error.is::<OutageError>() => (Cause::Target, error_chain(&*error)),
-                Ok(Ok(Err(error))) if error.is::<SuspectError>() => (Cause::Suspect, error_chain(&*error)),
                 Ok(Ok(Err(error))) => (Cause::Unknown, error_chain(&*error)),
                 Ok(Err(panic)) => {
                     (Cause::Panic, format!("handler panicked: {}", tiebeam_world::panic_message(&*panic)))
@@ -137,7 +141,7 @@ impl Context {
 
         let pause = self.parking_time(window, offset, &failed);
         if pause.is_some()
-            && failed.cause == Cause::Suspect
+            && failed.cause == Cause::Unknown
             && let Some(followers) = window.trial_records(offset)
         {
             tracing::debug!(topic = self.topic, group = self.group, %offset, "trying the records behind a waiting one");
@@ -187,8 +191,8 @@ impl Context {
         let may_be_good = match failed.cause {
             Cause::Record | Cause::Panic => return None,
             Cause::Target => true,
-            Cause::Suspect | Cause::Unknown if evidence == Evidence::Strong => return None,
-            Cause::Suspect | Cause::Unknown => evidence == Evidence::None,
+            Cause::Unknown if evidence == Evidence::Strong => return None,
+            Cause::Unknown => evidence == Evidence::None,
         };
         let is_last = failed.delivery.attempt as usize > self.options.retries.len();
         (verdict.is_in_outage || is_last && may_be_good).then_some(pause)

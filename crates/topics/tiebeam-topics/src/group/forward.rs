@@ -56,13 +56,6 @@ pub struct Handled {
 #[expect(clippy::exhaustive_structs, reason = "it only marks a message")]
 pub struct OutageError(pub String);
 
-/// An error of a target that is reachable, and has failed while it handled the record. If such a record waits for long
-/// and no other succeeds, the group tries those behind it. The first success makes it a dead letter.
-#[derive(Debug, thiserror::Error)]
-#[error("{0}")]
-#[expect(clippy::exhaustive_structs, reason = "it only marks a message")]
-pub struct SuspectError(pub String);
-
 impl std::fmt::Debug for Forwarder {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Forwarder").field("batching", &self.batching).finish_non_exhaustive()

@@ -16,7 +16,7 @@ use super::delivery::Delivery;
 use crate::Offset;
 use crate::batch::Record;
 
-/// The time from the beginning of the waiting record's last attempt after which a trial begins no further call.
+/// The time from the beginning of the waiting record's last attempt after which a failure ends the trial.
 const DURATION_MAX: Duration = Duration::from_secs(1);
 
 /// The most records that fail in one trial, beside the waiting one.
@@ -38,14 +38,16 @@ impl Context {
         let mut done = Vec::new();
 
         for record in followers {
-            if failed.len() > FAILURES_MAX || tiebeam_world::now() >= deadline {
-                break;
-            }
-
             let delivery = Delivery { record, partition, attempt: 1 };
             let (offset, outcome) = self.handle(delivery.offset, topic.clone(), delivery, Vec::new(), None).await;
             match outcome {
-                Outcome::Failed(failure) => failed.push(failure),
+                Outcome::Failed(failure) => {
+                    let is_over = failure.is_outage() || tiebeam_world::now() >= deadline;
+                    failed.push(failure);
+                    if is_over || failed.len() > FAILURES_MAX {
+                        break;
+                    }
+                }
                 Outcome::Handled(handled) if handled.has_reached_target => {
                     tracing::debug!(topic, group, partition, %offset, "trial succeeded, so the records before are bad");
                     for failure in &failed {
