@@ -17,7 +17,7 @@ use tiebeam_models::{ModelErrorKind, Models};
 use tiebeam_topics::batch::Record;
 use tiebeam_topics::item::ItemId;
 use tiebeam_topics::{PublishError, Topics};
-use tiebeam_workflow::{StartDeployedError, Workflows};
+use tiebeam_workflow::{StartDeployedError, Started, Workflows};
 use tiebeam_world::error_chain;
 
 use crate::rule::Message;
@@ -46,9 +46,6 @@ pub(crate) enum SendError {
     /// The target or the record may be the cause. The record becomes a dead letter only if others succeed.
     #[error("{0}")]
     Retryable(String),
-    /// As [`SendError::Retryable`], but the target's own code has failed. Later records of the key may show why.
-    #[error("{0}")]
-    Suspect(String),
     /// The target asks for a pause before the next request.
     #[error("{reason}, and asks for a pause of {pause:?}")]
     Throttled { reason: String, pause: Duration },
@@ -62,7 +59,7 @@ impl SendError {
     pub(crate) fn summary(&self) -> &str {
         match self {
             Self::Outage(reason) | Self::Throttled { reason, .. } => reason,
-            Self::Retryable(_) | Self::Suspect(_) => "the target or the record may be the cause",
+            Self::Retryable(_) => "the target or the record may be the cause",
             Self::Permanent(_) => "the record is the cause",
         }
     }
@@ -160,13 +157,13 @@ impl Targets {
     /// Sends one message to a workflow, a service or a webhook.
     async fn call(&self, spec: &RouteSpec, key: String, body: Bytes) -> Result<(), SendError> {
         match &spec.to {
-            RouteTarget::Workflow(name) => match self.workflows.start_deployed(&key, name, None, body).await {
-                Ok(_) => Ok(()),
+            RouteTarget::Workflow(name) => match self.workflows.start_deployed(&key, name, None, body.clone()).await {
+                Ok((started, _)) => self.check_input(spec, started, &key, &body).await,
                 Err(error @ StartDeployedError::NotDeployed { .. }) => Err(retryable(&error)),
                 Err(error) => Err(if error.is_retryable() { outage(&error) } else { permanent(&error) }),
             },
-            RouteTarget::WorkflowCode(name) => match self.workflows.start(&key, name, body).await {
-                Ok(_) => Ok(()),
+            RouteTarget::WorkflowCode(name) => match self.workflows.start(&key, name, body.clone()).await {
+                Ok(started) => self.check_input(spec, started, &key, &body).await,
                 Err(error) => Err(if error.is_retryable() { outage(&error) } else { permanent(&error) }),
             },
             RouteTarget::Service(service) => {
@@ -197,6 +194,19 @@ impl Targets {
             }
             other => Err(SendError::Retryable(format!("this node can't send to {other}"))),
         }
+    }
+
+    /// Refuses a record whose `workflow_id` names the instance of another record, since nobody would handle it.
+    async fn check_input(&self, spec: &RouteSpec, started: Started, id: &str, input: &Bytes) -> Result<(), SendError> {
+        if started == Started::Now || spec.workflow_id.is_none() {
+            return Ok(());
+        }
+
+        let existing = self.workflows.details(id).await.map_err(|error| outage(&error))?;
+        if existing.is_some_and(|existing| existing.has_history && existing.input != input) {
+            return Err(SendError::Permanent(format!("workflow {id} exists already, and has another input")));
+        }
+        Ok(())
     }
 
     async fn headers(&self, spec: &RouteSpec, key: &str, body: &Bytes) -> Result<HeaderMap, SendError> {
@@ -248,7 +258,6 @@ fn check_status<B>(target: &RouteTarget, response: &Response<B>) -> Result<(), S
         429 | 503 => Err(SendError::Outage(reason())),
         401..=405 | 407..=409 | 425 => Err(SendError::Retryable(reason())),
         400..500 => Err(SendError::Permanent(reason())),
-        500 => Err(SendError::Suspect(reason())),
         _ => Err(SendError::Retryable(reason())),
     }
 }
@@ -282,8 +291,7 @@ mod tests {
         for status in [429, 503] {
             assert!(matches!(check(status), Err(SendError::Outage(_))), "{status}");
         }
-        assert!(matches!(check(500), Err(SendError::Suspect(_))));
-        for status in [307, 401, 403, 404, 405, 407, 408, 409, 425, 502] {
+        for status in [307, 401, 403, 404, 405, 407, 408, 409, 425, 500, 502] {
             assert!(matches!(check(status), Err(SendError::Retryable(_))), "{status}");
         }
     }

@@ -5,6 +5,7 @@ use std::path::Path;
 
 use serde_json::{Value, json};
 use tiebeam_api::BackupJobView;
+use tiebeam_api::route::RouteState;
 use tiebeam_testkit::{http_request, poll_until};
 
 use crate::cluster::Cluster;
@@ -152,6 +153,11 @@ fn two_routes_copy_one_record_as_two_items_and_a_workflow_gets_its_id_from_it() 
     assert_eq!(count_distinct(&poll_until(|| shop.keys("copies"), |keys| keys.len() == 2)), 2);
     shop.0.core().until_ok(&["workflow", "signal", "order-7", "go"]);
     shop.0.core().until_printed(&["workflow", "show", "order-7"], "completed");
+
+    // The same order again is done already, but nobody has handled the corrected one.
+    let records = [r#"{"id": 7}"#, r#"{"id": 7, "count": 2}"#, r#"{"id": 8}"#].map(|value| json!({ "value": value }));
+    shop.post("orders/records", "b", &json!({ "records": records }));
+    shop.0.until_route("start", RouteState::Running, 0, 1);
 }
 
 #[test]

@@ -43,6 +43,7 @@ impl<'a> Registrations<'a> {
     }
 
     /// Returns whether a subject has the schema that belongs to the topic, or to one that routes copy into it.
+    /// The routes matter for the copies of release 0.1.4, which don't name their source.
     pub(crate) async fn allow(&mut self, used: &SchemaUse) -> Result<bool, Error> {
         let mut seen: BTreeSet<String> = used.topics.iter().map(|topic| (**topic).to_owned()).collect();
         let mut unvisited = seen.clone();

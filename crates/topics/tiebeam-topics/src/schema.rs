@@ -36,8 +36,11 @@ pub enum SchemaError {
     },
 }
 
-/// The most topics whose schemas one record may have. Each failure of a dead letter adds one, and later ones don't count.
+/// The most topics whose schemas one record may have. Each copy and each failure adds one, and later ones don't count.
 const TOPICS_MAX: usize = 8;
+
+/// The header of a copy that names a topic whose schemas it has.
+const SCHEMA_TOPIC_HEADER: &str = "tiebeam-schema-topic";
 
 /// A part of a record that can have a schema.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -64,7 +67,7 @@ impl RecordPart {
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct EncodedPart {
-    /// The topic of the record, and those from which it came as a dead letter. Empty if the data has no schema id.
+    /// The topic of the record, and those from which it came as a copy or a dead letter. Empty if the data has no schema id.
     pub topics: Vec<Arc<str>>,
     /// Which part of the record it is.
     pub part: RecordPart,
@@ -84,10 +87,21 @@ impl EncodedPart {
             return Self { topics: Vec::new(), part, data };
         }
 
-        let origins = record.headers.iter().filter(|header| header.key == batch::ORIGIN_TOPIC_HEADER);
+        let names = [batch::ORIGIN_TOPIC_HEADER, SCHEMA_TOPIC_HEADER];
+        let origins = record.headers.iter().filter(|header| names.contains(&header.key.as_str()));
         let origins = origins.filter_map(|header| str::from_utf8(header.value.as_deref()?).ok());
         let origins = origins.filter(|origin| origin.len() <= TOPIC_NAME_BYTES_MAX);
         Self { topics: [topic].into_iter().chain(origins).take(TOPICS_MAX).map(Arc::from).collect(), part, data }
+    }
+}
+
+/// Lets a `record` that is copied from `topic` keep that topic's schemas, also when the route is gone.
+pub fn keep_schemas(record: &mut Record, topic: &str) {
+    let has_schema = [&record.key, &record.value].into_iter().flatten().any(is_in_wire_format);
+    let header = batch::Header { key: SCHEMA_TOPIC_HEADER.to_owned(), value: Some(topic.to_owned().into()) };
+    let named = record.headers.iter().filter(|other| other.key == SCHEMA_TOPIC_HEADER);
+    if has_schema && named.count() < TOPICS_MAX && !record.headers.contains(&header) {
+        record.headers.push(header);
     }
 }
 
@@ -207,5 +221,26 @@ impl Schemas {
 impl fmt::Debug for Schemas {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Schemas").field("has_source", &self.0.get().is_some()).finish()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn copy_of_a_copy_has_the_schemas_of_all_its_topics() {
+        let mut record = Record::new(&b"\0\0\0\0\x07"[..]);
+        for source in ["a", "b", "a"] {
+            keep_schemas(&mut record, source);
+        }
+        assert_eq!(EncodedPart::of("c", &record, RecordPart::Value).topics, ["c", "a", "b"].map(Arc::from));
+    }
+
+    #[test]
+    fn copy_without_a_schema_gets_no_header() {
+        let mut record = Record::new("{}").with_key("ada");
+        keep_schemas(&mut record, "a");
+        assert_eq!(record.headers, []);
     }
 }
