@@ -69,10 +69,13 @@ pub(crate) async fn publish(task: &BoundTask, topics: &Topics, topic: &str) -> R
     };
 
     // Each attempt publishes the same items. `MessageDeduplicationId` can't identify them, since SQS forgets it after
-    // five minutes, and so programs use it again.
+    // five minutes, and so programs use it again. The content counts, because a workflow's id may be used again too.
     if topics.has_item_ids().await.map_err(|error| failed(&error))? {
         for (index, (_, record)) in (0_u64..).zip(&mut records) {
-            ItemId::derive("task", &[id.as_bytes(), &index.to_be_bytes()]).attach(record);
+            let key = record.key.as_deref().unwrap_or_default();
+            let value = record.value.as_deref().unwrap_or_default();
+            let item = ItemId::derive("task", &[id.as_bytes(), &index.to_be_bytes(), key, value]);
+            item.attach(record);
         }
     }
 
