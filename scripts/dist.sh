@@ -27,6 +27,15 @@ collect() {
     install -m 644 -t "$files" "$root"/LICENSE-* "$root/README.md"
     install -D -m 644 -t "$files/systemd" "$root"/cluster/systemd/*
     install -D -m 644 -t "$files/configs" "$root"/configs/*.toml
+    collect_source
+}
+
+# `tiebeam new --language rust` copies the crates that a project needs from these sources.
+collect_source() {
+    mkdir "$files/source"
+    tar -c -C "$root" --mode=u=rwX,go=rX --anchored --no-wildcards-match-slash --exclude=crates/{dev,node/tiebeam-demo} \
+        --exclude={'crates/tiebeam*','crates/*/tiebeam-*'}/{examples,target,tests,'LICENSE-*'} \
+        Cargo.toml LICENSE-APACHE LICENSE-MIT rustfmt.toml crates | tar -x --no-same-owner -C "$files/source"
 }
 
 # Prints the packages whose libraries the program needs. The tool insists on the control file of a source package.
@@ -48,6 +57,8 @@ build_package() {
     install -D -m 644 -t "$tree/usr/share/fish/vendor_completions.d" "$files/completions/tiebeam.fish"
     install -D -m 644 -t "$tree/usr/share/zsh/vendor-completions" "$files/completions/_tiebeam"
     install -D -m 644 -t "$tree/usr/share/doc/tiebeam/examples" "$files"/configs/*
+    install -d "$tree/usr/share/tiebeam"
+    cp -r "$files/source" "$tree/usr/share/tiebeam/source"
     cat "$files"/LICENSE-* >"$tree/usr/share/doc/tiebeam/copyright"
     install -D -t "$tree/DEBIAN" "$root"/cluster/debian/{postinst,prerm}
     libraries=$(library_packages)
@@ -62,6 +73,7 @@ check_tools
 [ -x "$1" ] || fail "there is no program $1; hint: make dist builds it"
 binary=$(realpath "$1")
 version=$("$binary" --version | awk 'NR == 1 { print $2 }')
+grep -qxF "version = \"$version\"" "$root/Cargo.toml" || fail "$1 has version $version, and the sources that are packed with it have another"
 architecture=$(dpkg --print-architecture)
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
@@ -70,7 +82,7 @@ mkdir -p "$work/out" "$2"
 
 collect
 tar -czf "$work/out/tiebeam-v$version-linux-$architecture.tar.gz" --owner=0 --group=0 -C "$files" \
-    tiebeam LICENSE-APACHE LICENSE-MIT README.md completions configs systemd
+    tiebeam LICENSE-APACHE LICENSE-MIT README.md completions configs source systemd
 build_package
 "$root/scripts/image.sh" --with-libraries "$files/tiebeam" "tiebeam:$version"
 (cd "$work/out" && sha256sum tiebeam* | tee SHA256SUMS)

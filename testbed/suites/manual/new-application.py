@@ -35,6 +35,8 @@ def run(program: str, language: str, target: Path | None) -> None:
         target.mkdir(parents=True, exist_ok=True)
         Path("target").symlink_to(target)
     if language == "rust":
+        # The project locks the release's dependencies. Programs without that lock file get the newest ones.
+        Command("cargo", timeout_s=None).run("update")
         for step in ["test", "build"]:
             Command("cargo", timeout_s=None).run(step, "--target-dir", "target")
     began = time.monotonic()

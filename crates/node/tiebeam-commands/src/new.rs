@@ -1,11 +1,15 @@
 //! `tiebeam new`: writes a small application from the templates of this crate.
 
+mod library;
+mod vendor;
+
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
 use clap::{Args, ValueEnum};
 
+use self::library::Library;
 use crate::context::{self, LOCAL};
 use crate::output::{stdout, warn};
 
@@ -38,7 +42,8 @@ pub struct NewArgs {
     /// With python, the application is a workflow definition and a worker, and needs no compiler.
     #[arg(long, value_enum, default_value_t = Language::Python)]
     language: Language,
-    /// For Rust, a clone of Tiebeam's repository or its Git URL. Default: the clone in which this command was built.
+    /// For Rust, a clone of Tiebeam's repository or its Git URL. Default: the version on crates.io if this command is
+    /// a published release, and otherwise a copy of its sources in the project.
     #[arg(long, value_name = "DIR_OR_URL")]
     source: Option<String>,
 }
@@ -49,19 +54,32 @@ enum Language {
     Rust,
 }
 
+/// An application that has been written.
+#[derive(Debug)]
+struct Created<'a> {
+    name: &'a str,
+    /// Where an application in Rust gets the crate `tiebeam`.
+    library: Option<Library>,
+}
+
 /// Runs `tiebeam new`.
 pub fn run(args: &NewArgs) -> Result<()> {
-    let name = create(args)?;
+    let Created { name, library } = create(args)?;
     let dir = args.dir.display();
     let test = match args.language {
         Language::Python => "python3 -m unittest",
         Language::Rust => "cargo test && cargo build",
     };
+
     let mut out = stdout();
     writeln!(out, "application {name} is in {dir}. Start tiebeam dev, and run this in another terminal:\n")?;
     writeln!(out, "  cd {dir}\n  {test}\n  tiebeam apply .")?;
     writeln!(out, r#"  echo '{{"item": "pear", "count": 3}}' | tiebeam topic produce {name}-orders"#)?;
     writeln!(out, "  tiebeam workflow list")?;
+    if let Some(library) = library {
+        writeln!(out, "\n{}", library.describe())?;
+    }
+
     if let Ok(Some(current)) = context::current()
         && current != LOCAL
     {
@@ -70,8 +88,8 @@ pub fn run(args: &NewArgs) -> Result<()> {
     Ok(())
 }
 
-/// Writes the application, and returns its name.
-fn create(NewArgs { dir, language, source }: &NewArgs) -> Result<&str> {
+/// Writes the application.
+fn create(NewArgs { dir, language, source }: &NewArgs) -> Result<Created<'_>> {
     let name = dir.file_name().and_then(|name| name.to_str()).unwrap_or_default();
     let is_plain = name.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-');
     let has_plain_ends = name.starts_with(char::is_alphabetic) && !name.ends_with('-');
@@ -82,46 +100,52 @@ fn create(NewArgs { dir, language, source }: &NewArgs) -> Result<&str> {
     );
     ensure!(!dir.exists(), "{} exists; hint: choose another name", dir.display());
 
-    let (templates, source) = match language {
-        Language::Rust => (RUST, dependency(source.as_deref())?),
+    let library = match language {
+        Language::Rust => Some(Library::choose(source.as_deref())?),
         Language::Python => {
             ensure!(source.is_none(), "--source is only for --language rust");
-            (PYTHON, String::new())
+            None
         }
     };
 
-    let fill = |template: &str| template.replace("{{name}}", name).replace("{{source}}", &source);
-    let files: Vec<_> = templates.iter().map(|(path, template)| (*path, fill(template))).collect();
-    write_all(dir, &files).with_context(|| format!("{} can't be written", dir.display()))?;
-    Ok(name)
+    let files = fill_templates(name, library.as_ref());
+    write_all(dir, &files, library.as_ref()).with_context(|| format!("{} can't be written", dir.display()))?;
+    Ok(Created { name, library })
 }
 
-/// Returns the key and value with which a manifest finds the crate `tiebeam`.
-fn dependency(source: Option<&str>) -> Result<String> {
-    let repository = match source {
-        Some(url) if url.contains("://") => return Ok(format!("git = {}", toml::Value::from(url))),
-        Some(dir) => Path::new(dir),
-        None => Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(3).context("--source is missing")?,
-    };
-    let path = repository.join("crates/tiebeam").canonicalize().with_context(|| {
-        format!("{} is no clone of Tiebeam; hint: name one, or its URL, with --source", repository.display())
-    })?;
-    Ok(format!("path = {}", toml::Value::from(path.display().to_string())))
+/// Returns the paths and texts of the application's own files. Only an application in Rust has a library.
+fn fill_templates(name: &str, library: Option<&Library>) -> Vec<(&'static str, String)> {
+    let templates = if library.is_some() { RUST } else { PYTHON };
+    let mut files = Vec::new();
+    for (path, template) in templates {
+        let mut text = template.replace("{{name}}", name);
+        if let Some(library) = library {
+            text = text.replace("{{origin}}", &library.describe()).replace("{{source}}", &library.dependency());
+        }
+        files.push((*path, text));
+    }
+    files
 }
 
 /// Writes into a temporary directory first, so that a failure leaves no half of an application.
-fn write_all(dir: &Path, files: &[(&str, String)]) -> std::io::Result<()> {
+fn write_all(dir: &Path, files: &[(&str, String)], library: Option<&Library>) -> Result<()> {
     let dir = std::path::absolute(dir)?;
     let parent = dir.parent().unwrap_or(&dir);
     std::fs::create_dir_all(parent)?;
     let temporary = tempfile::tempdir_in(parent)?;
     let draft = temporary.path().join("application");
+
     for (path, text) in files {
         let path = draft.join(path);
         std::fs::create_dir_all(path.parent().unwrap_or(&draft))?;
         std::fs::write(path, text)?;
     }
-    std::fs::rename(draft, dir)
+    if let Some(library) = library {
+        library.write_into(&draft)?;
+    }
+
+    std::fs::rename(draft, dir)?;
+    Ok(())
 }
 
 #[cfg(test)]
@@ -133,11 +157,35 @@ mod tests {
         let parent = tempfile::tempdir().unwrap();
         let source = Some("https://git.example/tiebeam".to_owned());
         let args = NewArgs { dir: parent.path().join("shop"), language: Language::Rust, source };
-        assert_eq!(create(&args).unwrap(), "shop");
+        assert_eq!(create(&args).unwrap().name, "shop");
         let read = |file: &str| std::fs::read_to_string(args.dir.join(file)).unwrap().parse::<toml::Table>().unwrap();
         assert_eq!(read("Cargo.toml")["dependencies"]["tiebeam"]["git"].as_str(), args.source.as_deref());
         assert_eq!(read("tiebeam.toml")["application"].as_str(), Some("shop"));
         assert!(create(&args).unwrap_err().to_string().contains("exists"));
+    }
+
+    #[test]
+    fn repository_behind_ssh_is_fetched_by_git_itself() {
+        let parent = tempfile::tempdir().unwrap();
+        let source = Some("git@git.example:a/tiebeam.git".to_owned());
+        let args = NewArgs { dir: parent.path().join("shop"), language: Language::Rust, source };
+        create(&args).unwrap();
+
+        let config = std::fs::read_to_string(args.dir.join(".cargo/config.toml")).unwrap();
+        assert_eq!(config.parse::<toml::Table>().unwrap()["net"]["git-fetch-with-cli"].as_bool(), Some(true));
+    }
+
+    #[test]
+    fn incomplete_sources_leave_nothing_behind() {
+        let sources = tempfile::tempdir().unwrap();
+        std::fs::write(sources.path().join("Cargo.toml"), "[workspace]").unwrap();
+        let library = Library::Vendored(sources.path().to_owned());
+        let files = fill_templates("shop", Some(&library));
+
+        let parent = tempfile::tempdir().unwrap();
+        let error = write_all(&parent.path().join("shop"), &files, Some(&library)).unwrap_err();
+        assert!(error.to_string().ends_with("crates/tiebeam/Cargo.toml can't be read"), "{error}");
+        assert_eq!(parent.path().read_dir().unwrap().count(), 0);
     }
 
     #[test]
