@@ -9,6 +9,7 @@
 
 mod check;
 mod environment;
+mod error;
 mod features;
 mod known_keys;
 #[cfg(feature = "node")]
@@ -49,10 +50,10 @@ pub use tiebeam_workflow_host::TasksSection;
 pub use self::check::NAME_BYTES_MAX;
 #[cfg(feature = "node")]
 pub(crate) use self::environment::HOSTED_VARIABLE;
+pub use self::error::ConfigError;
 pub(crate) use self::loader::{ConfigLoader, ProgramKeys};
 pub use self::node_section::NodeSection;
 pub use self::otlp::{OtlpHeadersSection, TracesSection};
-pub use self::read::ConfigError;
 pub(crate) use self::read::ConfigSource;
 use crate::error::ReloadError;
 #[cfg(feature = "node")]

@@ -5,7 +5,8 @@ use std::path::PathBuf;
 use toml::{Table, Value};
 
 use super::Config;
-use super::read::{ConfigError, ConfigSource};
+use super::error::ConfigError;
+use super::read::ConfigSource;
 
 /// The keys that a program sets in its code.
 #[derive(Clone, Default)]

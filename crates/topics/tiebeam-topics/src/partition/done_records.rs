@@ -5,12 +5,13 @@
 //! After a recovery, new records get the offsets of lost ones. So a commit names the generation of the partition in
 //! which its records were read, and counts in no other.
 
+mod messages;
+
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use serde::{Deserialize, Serialize};
-use tiebeam_wire::codec;
 
+pub(crate) use self::messages::{CommitDone, DoneQuery};
 use super::Partition;
 use super::command::{self, CommitReply};
 use crate::Offset;
@@ -19,53 +20,6 @@ use crate::offset_ranges::OffsetRanges;
 /// The most separate ranges of done records that a partition keeps for a consumer. It forgets the highest ones beyond
 /// that, whose records then come again.
 pub(crate) const DONE_RANGES_MAX: usize = 200_000;
-
-/// First byte of a [`CommitDone`].
-const COMMIT_DONE: u8 = 23;
-
-/// First byte of a [`DoneQuery`].
-const DONE_QUERY: u8 = 7;
-
-/// Commits the offset of a consumer without state, and adds records beyond it that are done. Needs cluster version 5.
-/// Answered by [`CommitReply`].
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct CommitDone {
-    pub(crate) consumer: String,
-    /// The answer to [`DoneQuery::Generation`] before the records were read.
-    pub(crate) generation: u64,
-    /// The committed offset; 0 if there is none.
-    pub(crate) expected: Offset,
-    /// The new offset, which may equal `expected`.
-    pub(crate) next: Offset,
-    pub(crate) done: OffsetRanges,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum DoneQuery {
-    /// Answered by the [`OffsetRanges`] beyond the consumer's offset.
-    Ranges { consumer: String },
-    /// Answered by the lags of the consumers that have done records beyond their offsets, by name.
-    Lags,
-    /// Answered by a number that each recovery of the partition changes.
-    Generation,
-}
-
-impl CommitDone {
-    pub(crate) fn encode(&self) -> Bytes {
-        codec::encode(COMMIT_DONE, self).into()
-    }
-
-    /// Reads `command`; `None` if it is another command.
-    pub(super) fn decode(command: &[u8]) -> Option<Self> {
-        codec::decode(COMMIT_DONE, command).ok()
-    }
-}
-
-impl DoneQuery {
-    pub(crate) fn encode(&self) -> Vec<u8> {
-        codec::encode(DONE_QUERY, self)
-    }
-}
 
 impl Partition {
     /// Returns the number of open records of each consumer that has finished records beyond its offset. For the
@@ -83,7 +37,7 @@ impl Partition {
 
     /// Answers a [`DoneQuery`]; `None` if `request` is another query.
     pub(super) fn answer_done(&self, request: &[u8]) -> Option<Bytes> {
-        Some(match codec::decode(DONE_QUERY, request).ok()? {
+        Some(match DoneQuery::decode(request)? {
             DoneQuery::Ranges { consumer } => {
                 command::encode(self.consumers.done().get(&consumer).unwrap_or(&OffsetRanges::default()))
             }
