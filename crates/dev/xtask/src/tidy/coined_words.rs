@@ -63,9 +63,11 @@ pub(super) fn check(tree: &Tree) -> Vec<Finding> {
     findings
 }
 
-/// Returns whether the file has deprecated aliases, or is a program that was written against a release.
+/// Returns whether the file has deprecated aliases or released paths, or is a program of a release.
 fn keeps_released_names(path: &str) -> bool {
-    path.ends_with("/deprecated.rs") || path.starts_with("testbed/releases/")
+    path.ends_with("/deprecated.rs")
+        || path == crate::released_paths::NODE_MODULE
+        || path.starts_with("testbed/releases/")
 }
 
 /// Returns all identifiers, also those inside macros. Strings and comments aren't identifiers.

@@ -15,7 +15,7 @@ const FUNCTION_LINES_MAX: usize = 70;
 /// Lines of `path function lines`; `#` begins a comment.
 const RATCHET: &str = "crates/dev/xtask/ratchet.txt";
 /// The ends of the paths of generated files.
-const GENERATED: [&str; 9] = [
+const GENERATED: [&str; 10] = [
     ".lock",
     ".csv",
     ".json",
@@ -25,6 +25,7 @@ const GENERATED: [&str; 9] = [
     release::NAMES,
     release::LITERALS,
     release::GUEST_LITERALS,
+    crate::released_paths::LIST,
 ];
 
 /// Checks the lengths of files and functions.
