@@ -1,7 +1,7 @@
 //! Actors for Tiebeam that are compiled to WebAssembly, so that stock nodes run them and upgrade them while they run.
 //!
 //! A module depends on this crate under the name `tiebeam`, and is built as a `cdylib` for `wasm32-unknown-unknown`.
-//! `docs/guides/modules.md` shows all of it.
+//! The manual's guide to modules shows all of it.
 //!
 //! ```
 //! # extern crate tiebeam_guest as tiebeam;

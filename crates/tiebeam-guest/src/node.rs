@@ -1,4 +1,4 @@
-//! Requests to the node. `docs/protocols.md` lists them.
+//! Requests to the node.
 
 use std::time::Duration;
 

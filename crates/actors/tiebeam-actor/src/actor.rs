@@ -34,7 +34,8 @@ pub enum Info {
 /// A process runs until it is stopped. Dropping every [`Addr`](crate::Addr) does not stop it.
 ///
 /// ```
-/// use tiebeam_actor::{Actor, Ctx, ExitReason, Handler, System};
+/// # use tiebeam_actor as tiebeam;
+/// use tiebeam::{Actor, Ctx, ExitReason, Handler, System};
 ///
 /// struct Counter(u64);
 ///

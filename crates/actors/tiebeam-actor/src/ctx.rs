@@ -148,7 +148,7 @@ impl<A: Actor> Ctx<A> {
     /// a delay fires at once, so an actor that always starts another one keeps a core busy.
     ///
     /// # Panics
-    /// If the actor already has [`TIMERS_MAX`] timers.
+    /// If the actor already has 65,536 timers.
     pub fn send_after(&mut self, delay: Duration, tag: u64) -> TimerId {
         let process = self.process();
         let pid = self.pid();
@@ -207,7 +207,7 @@ impl<A: Actor> Ctx<A> {
     /// second. A panic in `work` sends the actor an exit signal.
     ///
     /// # Panics
-    /// If the actor already runs [`TASKS_MAX`] tasks.
+    /// If the actor already runs 4,096 tasks.
     pub fn spawn_task(&mut self, work: impl Future<Output = ()> + Send + 'static) {
         let process = self.process();
         let pid = self.pid();

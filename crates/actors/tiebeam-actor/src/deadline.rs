@@ -9,7 +9,7 @@ use tiebeam_wire::Instant;
 ///
 /// An actor that is started [until](crate::Starter::until) a deadline checks it before each message, and before a
 /// handler continues after an await. So an actor whose operating system process was paused notices the deadline before
-/// it does anything else. It then ends with [`ExitReason::Other`](crate::ExitReason::Other) of [`DEADLINE_EXCEEDED`].
+/// it does anything else. It then ends with [`ExitReason::Other`](crate::ExitReason::Other) of `deadline is over`.
 ///
 /// A handler that computes without awaiting is not interrupted. Tasks and linked actors end with the actor, not before
 /// it. The deadline wakes no actor that waits for something else: to end such an actor in time, send it an exit signal.

@@ -9,8 +9,9 @@
 //!   [`add_sup_handler`](crate::Addr::add_sup_handler).
 //!
 //! ```
-//! use tiebeam_actor::event_manager::{EventHandler, HandlerError, Next};
-//! use tiebeam_actor::{Addr, EventManager};
+//! # use tiebeam_actor as tiebeam;
+//! use tiebeam::Addr;
+//! use tiebeam::event_manager::{EventHandler, EventManager, HandlerError, Next};
 //!
 //! struct Alarm(String);
 //!
@@ -49,6 +50,7 @@ pub use manager::EventManager;
 use crate::{CallError, ExitReason, Pid};
 
 /// The largest number of handlers of one manager.
+#[doc(hidden)]
 pub const HANDLERS_MAX: usize = 1024;
 
 /// Handles events of type `E`.

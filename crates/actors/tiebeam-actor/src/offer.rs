@@ -28,8 +28,9 @@ use crate::{
 /// A node starts only the actors that it [offered](crate::System::offer).
 ///
 /// ```
-/// use tiebeam_actor::{Actor, Ctx, ExitReason, Offer, SpawnError, System};
-/// use tiebeam_wire::NodeId;
+/// # mod tiebeam { pub use {tiebeam_actor as actor, tiebeam_actor::*, tiebeam_wire::NodeId}; }
+/// use tiebeam::actor::{Offer, SpawnError};
+/// use tiebeam::{Actor, Ctx, ExitReason, NodeId, System};
 ///
 /// struct Cart(u32);
 ///
@@ -56,7 +57,7 @@ use crate::{
 /// ```
 ///
 /// If `Q` changes, change the name too. A node that has another type under the name refuses the request with
-/// [`SpawnError::Incompatible`]; [`Offer::new`] and [`Offer::checked`] say what it compares.
+/// [`SpawnError::Incompatible`]; [`Offer::checked`] says what it compares.
 pub struct Offer<A, Q> {
     name: &'static str,
     args: Encoding<Q>,

@@ -15,9 +15,10 @@
 //! It reads the mailbox only when none of these events is left.
 //!
 //! ```
+//! # use tiebeam_actor as tiebeam;
 //! use std::time::Duration;
-//! use tiebeam_actor::state_machine::{Event, Timeout, Transition};
-//! use tiebeam_actor::{Ctx, ExitReason, Machine, StateMachine};
+//! use tiebeam::state_machine::{Event, Machine, StateMachine, Timeout, Transition};
+//! use tiebeam::{Ctx, ExitReason};
 //!
 //! /// Turns on when it is pressed, and off after a minute.
 //! struct Light;

@@ -7,8 +7,6 @@
 //!   and replaces the others.
 //! - Only objects with the owner's labels are ever stopped, replaced or removed.
 //! - While the engine doesn't answer, a container counts as running. Its state is read again when the engine is back.
-//!
-//! `docs/guides/containers.md` has examples.
 
 mod claims;
 mod container;

@@ -20,7 +20,7 @@ impl Breaker {
     /// Creates a closed breaker.
     ///
     /// # Panics
-    /// As [`tiebeam_resilience::Breaker::new`].
+    /// If `probes_max`, `successes_to_close` or `slots` is 0, or if the window is shorter than a nanosecond per slot.
     #[must_use]
     pub fn new(config: BreakerConfig) -> Self {
         Self(Arc::new(Mutex::new(tiebeam_resilience::Breaker::new(config))))

@@ -102,7 +102,7 @@ impl Guard {
     /// Repeats failed calls. Only for calls that may safely be repeated.
     ///
     /// # Panics
-    /// As [`RetryBudget::new`](tiebeam_resilience::RetryBudget::new).
+    /// If the budget's window is shorter than ten nanoseconds.
     #[must_use]
     pub fn retry(self, retry: Retry) -> Self {
         let budget = Mutex::new(RetryBudget::new(retry.budget));

@@ -5,8 +5,9 @@
 //! [`RateLimiter`] and [`Bulkhead`] can also be used alone.
 //!
 //! ```
+//! # mod tiebeam { pub use tiebeam_guard as guard; }
 //! use std::time::Duration;
-//! use tiebeam_guard::{BreakerConfig, BulkheadConfig, Guard, GuardError, Retry};
+//! use tiebeam::guard::{BreakerConfig, BulkheadConfig, Guard, GuardError, Retry};
 //!
 //! # async fn charge(card: u64) -> Result<u64, String> { Ok(card) }
 //! # #[tokio::main]

@@ -34,7 +34,8 @@ pub use windowed::WindowedFlow;
 /// the worker, as in [`Flow::partition_by`].
 ///
 /// ```
-/// use tiebeam_pipeline::{BoxError, Flow, source};
+/// # mod tiebeam { pub use tiebeam_pipeline as pipeline; }
+/// use tiebeam::pipeline::{BoxError, Flow, source};
 /// # use tiebeam_actor::System;
 ///
 /// # async fn example(system: System) -> Result<(), BoxError> {
@@ -258,9 +259,10 @@ impl<C: Transform<Input: Clone, Event: Clone>> Flow<C> {
     /// says how windows are formed, and when they close.
     ///
     /// ```
+    /// # mod tiebeam { pub use tiebeam_pipeline as pipeline; }
     /// use std::time::Duration;
-    /// use tiebeam_pipeline::flow::Window;
-    /// use tiebeam_pipeline::{Flow, source};
+    /// use tiebeam::pipeline::flow::Window;
+    /// use tiebeam::pipeline::{Flow, source};
     ///
     /// let clicks = source::iter("clicks", [(1_000, "home"), (2_000, "home"), (61_000, "cart")]);
     /// let minutes = Window::fixed(Duration::from_mins(1)).close_after_idle(Duration::from_mins(2));

@@ -25,7 +25,8 @@ const WORKERS_MAX: usize = 256;
 /// Connects stages, and starts them under a supervisor.
 ///
 /// ```
-/// use tiebeam_pipeline::{BoxError, Consumer, Output, Pipeline, Processor, Stage, Subscription, source};
+/// # mod tiebeam { pub use tiebeam_pipeline as pipeline; }
+/// use tiebeam::pipeline::{BoxError, Consumer, Output, Pipeline, Processor, Stage, Subscription, source};
 /// # use tiebeam_actor::System;
 ///
 /// struct Double;

@@ -1,7 +1,8 @@
 //! Connects pipelines on different nodes.
 //!
 //! ```no_run
-//! use tiebeam_pipeline::{BoxError, Flow, Pipeline, Subscription, remote, source};
+//! # mod tiebeam { pub use tiebeam_pipeline as pipeline; }
+//! use tiebeam::pipeline::{BoxError, Flow, Pipeline, Subscription, remote, source};
 //! # use tiebeam_actor::System;
 //! # use tiebeam_wire::NodeId;
 //!

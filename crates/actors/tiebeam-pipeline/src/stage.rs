@@ -13,7 +13,8 @@ pub type BoxError = Box<dyn Error + Send + Sync>;
 /// Emits events when other stages ask for them.
 ///
 /// ```
-/// use tiebeam_pipeline::{BoxError, Output, Producer};
+/// # mod tiebeam { pub use tiebeam_pipeline as pipeline; }
+/// use tiebeam::pipeline::{BoxError, Output, Producer};
 ///
 /// struct Countdown(u64);
 ///
@@ -64,7 +65,8 @@ pub trait Producer: Send + 'static {
 /// [failed](crate::Stage::attempts_max).
 ///
 /// ```
-/// use tiebeam_pipeline::{BoxError, Output, Processor};
+/// # mod tiebeam { pub use tiebeam_pipeline as pipeline; }
+/// use tiebeam::pipeline::{BoxError, Output, Processor};
 ///
 /// struct Words;
 ///
@@ -122,7 +124,8 @@ pub trait Processor: Send + 'static {
 /// Takes events at the end of a pipeline. Crashes and errors have the same consequences as in a [`Processor`].
 ///
 /// ```
-/// use tiebeam_pipeline::{BoxError, Consumer};
+/// # mod tiebeam { pub use tiebeam_pipeline as pipeline; }
+/// use tiebeam::pipeline::{BoxError, Consumer};
 ///
 /// #[derive(Default)]
 /// struct Sum(u64);
@@ -158,7 +161,8 @@ pub trait Consumer: Send + 'static {
 /// Takes events in batches at the end of a pipeline, for example to write many rows at once.
 ///
 /// ```
-/// use tiebeam_pipeline::{BatchConsumer, BoxError};
+/// # mod tiebeam { pub use tiebeam_pipeline as pipeline; }
+/// use tiebeam::pipeline::{BatchConsumer, BoxError};
 ///
 /// struct Insert;
 ///

@@ -74,7 +74,7 @@ const LEASE_TIME_MIN: Duration = Duration::from_millis(500);
 const SHUTDOWN_MAX: Duration = Duration::from_secs(1);
 
 /// Connects this node to its cluster. Cloning is cheap, and all clones stand for the same node. The node stays a
-/// member until [`Cluster::shutdown`], even if all clones are dropped.
+/// member until it stops, even if all clones are dropped.
 #[derive(Clone)]
 pub struct Cluster {
     node: SharedNode,

@@ -1,4 +1,4 @@
-//! Leases that a majority of the [`Voters`](crate::Voters) grants without writing to disk. Singletons
+//! Leases that a majority of the voters grants without writing to disk. Singletons
 //! and virtual actors depend on them.
 //!
 //! ```
@@ -17,7 +17,7 @@
 //! ```
 //!
 //! **Mutual exclusion.** A voter grants a resource to one holder for
-//! [`Config::lease_time`](crate::Config::lease_time). It measures that time with its own monotonic clock and counts
+//! `cluster.lease_ms`. It measures that time with its own monotonic clock and counts
 //! only time that it has observed to pass. A holder measures from before it sent its request, and counts three
 //! sixteenths less: one sixteenth for clocks that run at different rates or jump, two for work in progress when the
 //! lease ends. So no two nodes rely on the same resource at the same time, however messages are lost, repeated or

@@ -33,9 +33,8 @@
 //!
 //! A singleton is a [virtual actor](crate::virtual_actors) with the same guarantees, but it runs without being called,
 //! never becomes idle, and stays on its node as long as the node lives and reaches a majority. After the end of its
-//! node it starts elsewhere as soon as its lease has expired, at most
-//! [`Config::lease_time`](crate::Config::lease_time) plus a short retry delay later. After [`Singletons::withdraw`] or
-//! [`Cluster::shutdown`](crate::Cluster::shutdown) it starts elsewhere at once. If it ends by itself or fails to
-//! start, it is restarted after 500 ms.
+//! node it starts elsewhere as soon as its lease has expired, at most `cluster.lease_ms` (4 s by default) plus a short
+//! retry delay later. After [`Singletons::withdraw`] or a graceful stop of its node it starts elsewhere at once. If it
+//! ends by itself or fails to start, it is restarted after 500 ms.
 
 pub use tiebeam_placement::singletons::{Singleton, Singletons};

@@ -56,7 +56,7 @@
 //! shard to another node for a second, the current one hands it over: it accepts no more messages for the shard, lets
 //! its actors handle the messages they have, shuts them down, and releases the lease. In the meantime messages wait at
 //! the new host, up to 1,024 for each shard. An actor that doesn't end within 5 s is killed. If a host dies or loses
-//! the majority, its shards move after one [lease time](crate::Config::lease_time).
+//! the majority, its shards move after one lease time (`cluster.lease_ms`).
 //!
 //! **Activation.** An actor that has had no message for [`HostingConfig::idle`] is shut down, as by
 //! [`Addr::stop`](tiebeam_actor::Addr). The next message starts it again, also after a crash. Each activation begins

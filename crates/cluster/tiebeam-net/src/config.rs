@@ -39,7 +39,7 @@ impl Cookie {
     /// Creates a cookie from a secret.
     ///
     /// # Errors
-    /// [`CookieTooShort`] below [`COOKIE_BYTES_MIN`] bytes.
+    /// [`CookieTooShort`] below 16 bytes.
     pub fn new(secret: impl Into<Vec<u8>>) -> Result<Self, CookieTooShort> {
         let secret = secret.into();
         if secret.len() < COOKIE_BYTES_MIN { Err(CookieTooShort { size: secret.len() }) } else { Ok(Self(secret)) }

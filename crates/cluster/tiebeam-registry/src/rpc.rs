@@ -29,7 +29,7 @@ pub(crate) const VERSION: u8 = 1;
 /// Identifies a function that takes a `Q` and returns an `R`. Usually a constant that caller and callee share.
 ///
 /// Give a function a new name when its types change. Otherwise calls fail with [`RpcError::Incompatible`];
-/// [`Function::new`] and [`Function::checked`] say what the nodes compare.
+/// [`Function::checked`] says what the nodes compare.
 pub struct Function<Q, R> {
     name: &'static str,
     pub(crate) argument: Encoding<Q>,

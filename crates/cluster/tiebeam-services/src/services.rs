@@ -164,8 +164,8 @@ impl Services {
     /// budget, so create one client and keep it.
     ///
     /// # Panics
-    /// If the breaker or the retry budget of `policy` is invalid, see [`Breaker`](tiebeam_resilience::Breaker) and
-    /// [`RetryBudget`](tiebeam_resilience::RetryBudget).
+    /// If the breaker of `policy` has 0 for `probes_max`, `successes_to_close` or `slots`, or if its window or that of
+    /// the retry budget is shorter than a nanosecond per slot.
     #[must_use]
     pub fn client<A: Actor>(&self, service: impl Into<String>, policy: Policy) -> ServiceClient<A> {
         ServiceClient::new(Arc::clone(&self.node), service.into(), policy)

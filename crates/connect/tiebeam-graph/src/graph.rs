@@ -20,12 +20,13 @@ use crate::transaction::Transaction;
 /// has broken before the commit. Dropping a call rolls it back, unless its commit was sent.
 ///
 /// ```no_run
+/// # mod tiebeam { pub use tiebeam_graph as graph; }
 /// # async fn example(graph: tiebeam_graph::Graph) -> Result<(), tiebeam_graph::GraphError> {
 /// #[derive(serde::Deserialize)]
 /// struct Route { to: String, flights: u64 }
 ///
 /// let statement = "MATCH (:Airport {code: $from})-[r:ROUTE]->(b) RETURN b.code AS to, r.flights AS flights";
-/// let routes: Vec<Route> = graph.query(tiebeam_graph::Query::new(statement).param("from", "JFK")).await?;
+/// let routes: Vec<Route> = graph.query(tiebeam::graph::Query::new(statement).param("from", "JFK")).await?;
 /// # Ok(())
 /// # }
 /// ```

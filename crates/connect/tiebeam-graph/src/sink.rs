@@ -71,7 +71,7 @@ impl GraphSink {
         Ok(sink)
     }
 
-    /// Sets the most records of one transaction, from 1 to [`BATCH_RECORDS_MAX`]. Default: 1,000.
+    /// Sets the most records of one transaction, from 1 to 2,000. Default: 1,000.
     ///
     /// # Panics
     /// If the number is outside that range.

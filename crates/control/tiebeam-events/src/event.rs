@@ -36,7 +36,8 @@ pub const RESERVED_KINDS: &[&str] = &[
 /// An event that is to be recorded. The recorder adds the time, the node and the current trace id.
 ///
 /// ```
-/// use tiebeam_events::Event;
+/// # mod tiebeam { pub use tiebeam_events as events; }
+/// use tiebeam::events::Event;
 ///
 /// let event = Event::new("order.paid").correlation("order-17").data(&[("cents", 4_200)]);
 /// ```

@@ -28,8 +28,9 @@ const SIMILARITY_MIN: f64 = 0.7;
 /// didn't answer.
 ///
 /// ```
+/// # mod tiebeam { pub use tiebeam_telemetry as telemetry; }
 /// # async fn example(telemetry: &tiebeam_telemetry::Telemetry) -> Result<(), tiebeam_telemetry::QueryError> {
-/// use tiebeam_telemetry::{MetricFunction, MetricQuery};
+/// use tiebeam::telemetry::{MetricFunction, MetricQuery};
 ///
 /// let query = MetricQuery::new("checkout_seconds").function(MetricFunction::Percentile(99.0));
 /// let seconds: Option<f64> = telemetry.query(&query).await?.latest();

@@ -177,7 +177,7 @@ impl Value {
     /// Reads a value from JSON text. Unlike [`Deserialize`], this keeps long numbers.
     ///
     /// # Errors
-    /// If the text is not JSON, or has more than [`NESTING_MAX`] levels.
+    /// If the text is not JSON, or has more than 100 levels.
     pub fn parse(text: &str) -> Result<Self, serde_json::Error> {
         let (text, mut cut) = CutNumbers::cut(text);
         let mut reader = serde_json::Deserializer::from_str(&text);

@@ -8,8 +8,9 @@ use crate::nanos;
 /// Half of the delay is fixed, so that no retry follows immediately.
 ///
 /// ```
+/// # mod tiebeam { pub use tiebeam_resilience as guard; }
 /// use std::time::Duration;
-/// use tiebeam_resilience::Backoff;
+/// use tiebeam::guard::Backoff;
 ///
 /// let backoff = Backoff { first: Duration::from_millis(100), max: Duration::from_secs(5) };
 /// assert_eq!(backoff.delay(2, u64::MAX), Duration::from_millis(400));

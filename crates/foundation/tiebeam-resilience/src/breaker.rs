@@ -4,7 +4,7 @@ use tiebeam_wire::Instant;
 
 use crate::window::Window;
 
-/// Configures when a [`Breaker`] opens and how it closes again.
+/// Configures when a circuit breaker opens and how it closes again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BreakerConfig {
     /// Opens after this many consecutive failures; 0 disables this rule.
@@ -69,7 +69,7 @@ pub struct BreakerOpen {
     pub retry_in: Duration,
 }
 
-/// The state of a [`Breaker`].
+/// The state of a circuit breaker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BreakerState {
     /// All calls are permitted.
@@ -111,7 +111,7 @@ pub struct Breaker {
     snapshot: BreakerSnapshot,
 }
 
-/// The counters of a [`Breaker`].
+/// The counters of a circuit breaker.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct BreakerSnapshot {
     /// Permitted calls.

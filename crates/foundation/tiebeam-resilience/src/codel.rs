@@ -5,7 +5,7 @@ use tiebeam_wire::Instant;
 
 use crate::nanos;
 
-/// Configures how long items may wait in a [`CodelQueue`].
+/// Configures how long items may wait in an overloaded queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CodelConfig {
     /// The acceptable waiting time.

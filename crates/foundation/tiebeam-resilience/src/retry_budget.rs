@@ -43,7 +43,7 @@ pub struct RetryBudget {
     snapshot: RetryBudgetSnapshot,
 }
 
-/// The counters of a [`RetryBudget`].
+/// The counters of a retry budget.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RetryBudgetSnapshot {
     /// First attempts.

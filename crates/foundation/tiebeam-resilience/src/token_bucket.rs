@@ -4,7 +4,7 @@ use tiebeam_wire::Instant;
 
 use crate::nanos;
 
-/// Configures a [`TokenBucket`].
+/// Configures a token bucket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TokenBucketConfig {
     /// The largest number of tokens in the bucket, which is the size of the largest burst. The bucket starts full.

@@ -12,7 +12,8 @@ use crate::usage::{Capacity, Resource, Usage};
 /// Knows what a node uses, and whether it takes new work. Cheap to clone, and no method waits.
 ///
 /// ```
-/// use tiebeam_resources::{Capacity, ResourceMonitor, Usage};
+/// # mod tiebeam { pub use tiebeam_resources as resources; }
+/// use tiebeam::resources::{Capacity, ResourceMonitor, Usage};
 ///
 /// let monitor = ResourceMonitor::default();
 /// let capacity = Capacity { memory_bytes: 100 << 20, ..Capacity::default() };

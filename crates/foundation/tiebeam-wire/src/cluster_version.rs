@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 /// A program reads everything up to [`ClusterVersion::NEWEST`], but writes only what the cluster's version allows, so
 /// that nodes with the previous program can still take part. The version is raised once all nodes have the new program,
 /// and is never lowered. A node that hasn't heard of a raise yet therefore errs on the safe side.
+// docs/protocols.md lists what each version adds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct ClusterVersion(pub u32);
@@ -16,11 +17,11 @@ pub struct ClusterVersion(pub u32);
 impl ClusterVersion {
     /// The version of clusters that have stored none: their programs had no cluster version yet.
     pub const V2: Self = Self(2);
-    /// The first version that is stored. `docs/protocols.md` lists what it adds.
+    /// The first version that is stored.
     pub const V3: Self = Self(3);
-    /// The version whose clusters have an epoch. `docs/protocols.md` lists what else it adds.
+    /// The version whose clusters have an epoch.
     pub const V4: Self = Self(4);
-    /// The version whose clusters admit and forget hosts by themselves. `docs/protocols.md` lists what it adds.
+    /// The version whose clusters admit and forget hosts by themselves.
     pub const V5: Self = Self(5);
     /// The newest version that this program supports.
     pub const NEWEST: Self = Self::V5;

@@ -36,7 +36,7 @@ pub enum DecodeError {
         /// The only version that the caller reads.
         expected: u8,
     },
-    /// The value is larger than [`VALUE_BYTES_MAX`].
+    /// The value is larger than 16 MiB.
     #[error("value has {size} bytes, more than the limit of {VALUE_BYTES_MAX}")]
     TooLarge {
         /// Size of the value in bytes.
@@ -51,10 +51,10 @@ pub enum DecodeError {
     /// The body is not a value of the requested type.
     #[error("value can't be decoded")]
     Body(#[source] bincode::error::DecodeError),
-    /// The fingerprint of a [`message`](crate::message) is not that of the requested type.
+    /// The fingerprint of a message is not that of the requested type.
     #[error("sender uses another type for this message or its reply; hint: give a changed message a new tag")]
     OtherType,
-    /// A [`message`](crate::message) that describes itself is not a value of the requested type.
+    /// A message that describes itself is not a value of the requested type.
     #[error("{0}")]
     Described(#[doc(hidden)] Box<crate::value::DecodeError>),
 }

@@ -21,7 +21,9 @@ use crate::handle::durable::{partition_routes, workflows};
 ///
 /// ```no_run
 /// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
-/// use tiebeam_node::{Client, Cookie, Credentials};
+/// # mod tiebeam { pub use {tiebeam_node as config, tiebeam_node::Client}; }
+/// use tiebeam::Client;
+/// use tiebeam::config::{Cookie, Credentials};
 ///
 /// // Written by `tiebeam ca issue --role admin --name shop`.
 /// let credentials = Credentials::load("ca/ca.pem".as_ref(), "ca/shop.pem".as_ref(), "ca/shop.key".as_ref())?;

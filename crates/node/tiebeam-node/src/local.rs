@@ -55,7 +55,7 @@ pub struct LocalNode {
     pub http: SocketAddr,
     /// The address on which it listens for other nodes.
     pub quic: SocketAddr,
-    /// The path of its configuration, for [`Config::read`](crate::Config::read).
+    /// The path of its configuration, for [`NodeBuilder::config_file`](crate::NodeBuilder::config_file).
     pub config: PathBuf,
 }
 

@@ -133,7 +133,7 @@ pub fn layer<S: Subscriber + for<'a> LookupSpan<'a>>() -> impl Layer<S> {
 }
 
 /// Returns a filter that `tiebeam logs filter` can change, for a program with a subscriber of its own. `directives` are
-/// those of [`EnvFilter::new`]. If there are several such filters, the setting changes the one that was made last.
+/// those of `EnvFilter::new`. If there are several such filters, the setting changes the one that was made last.
 #[must_use]
 pub fn live_filter<S: Subscriber>(directives: &str) -> impl Layer<S> + use<S> {
     let (filter, live) = filter::reloadable(EnvFilter::new(directives));

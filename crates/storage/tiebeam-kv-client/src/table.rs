@@ -5,9 +5,10 @@
 //! it. Each index entry is a key of its own that changes in the same transaction.
 //!
 //! ```no_run
+//! # mod tiebeam { pub use tiebeam_kv_client as kv; }
 //! use futures::FutureExt;
 //! use serde::{Deserialize, Serialize};
-//! use tiebeam_kv_client::{Kv, table::{Row, TableError}};
+//! use tiebeam::kv::{Kv, table::{Row, TableError}};
 //!
 //! #[derive(Serialize, Deserialize)]
 //! struct Account { id: String, city: String, cents: i64 }

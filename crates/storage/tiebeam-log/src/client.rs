@@ -68,7 +68,7 @@ pub(crate) const LACKS_DURABLE: &str =
     "topics, durable actors and workflows need the feature `durable`, which the cores of this cluster lack";
 
 impl ClientError {
-    /// Returns whether the request exceeds [`COMMAND_BYTES_MAX`](crate::COMMAND_BYTES_MAX), and so was not sent.
+    /// Returns whether the request exceeds 16,320 KiB, and so was not sent.
     #[must_use]
     pub fn is_too_large(&self) -> bool {
         self.last.starts_with(TOO_LARGE)
@@ -196,7 +196,7 @@ impl Client {
     ///
     /// # Errors
     /// [`ClientError`] when the time is up; the command may still commit. At once, if it is larger than
-    /// [`COMMAND_BYTES_MAX`](crate::COMMAND_BYTES_MAX).
+    /// 16,320 KiB.
     pub async fn propose(&self, route: &Route, command: Bytes, timeout: Duration) -> Result<Bytes, ClientError> {
         Ok(self.propose_reporting_retries(route, command, timeout).await?.reply)
     }

@@ -141,7 +141,7 @@ impl Topics {
         self.inner.admin.schemas()
     }
 
-    /// Returns all topics in the order of their names, except the [topics of events](crate::catalog::is_event_topic)
+    /// Returns all topics in the order of their names, except the topics of events
     /// and those with the files of deployments.
     ///
     /// # Errors

@@ -100,7 +100,7 @@ pub trait Processor: Send + 'static {
         std::future::ready(Ok(()))
     }
 
-    /// Returns the state of the processor; at most [`crate::partition::STATE_BYTES_MAX`].
+    /// Returns the state of the processor; at most 1 MiB.
     fn state(&self) -> Bytes;
 
     /// Restores the state that [`Processor::state`] returned. Not called before the first commit.

@@ -68,8 +68,9 @@ const CLOCK_PAUSE: Duration = Duration::from_millis(100);
 /// A queue of a topic, from any node and from programs outside the cluster. Cheap to clone.
 ///
 /// ```no_run
+/// # mod tiebeam { pub use tiebeam_topics::queue as topics; }
 /// # async fn example(topics: tiebeam_topics::Topics) -> Result<(), Box<dyn std::error::Error>> {
-/// use tiebeam_topics::queue::{QueueOptions, TakeOptions};
+/// use tiebeam::topics::{QueueOptions, TakeOptions};
 ///
 /// let queue = topics.queue("images", "resize");
 /// queue.create(QueueOptions::default()).await?;

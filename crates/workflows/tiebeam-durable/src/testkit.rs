@@ -25,7 +25,7 @@ use crate::task::run_task;
 /// Runs durable actors and workflows on the real engines, with logs in memory and on tokio's paused clock.
 ///
 /// It has all methods of [`TestKit`], and the timers of actors follow the same skipped time. Tasks of definitions call
-/// the kit's actors unless they have a mock. `docs/guides/durable-actors.md` has an example.
+/// the kit's actors unless they have a mock.
 pub struct DurableTestKit {
     workflows: TestKit,
     actors: DurableActors,

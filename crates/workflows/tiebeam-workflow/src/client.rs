@@ -273,7 +273,7 @@ impl Workflows {
     /// Resumes a stuck instance and returns the partition's reply.
     ///
     /// # Errors
-    /// [`WorkflowsError`]; trying again is safe.
+    /// [`RequestError`]; trying again is safe.
     #[doc(hidden)]
     pub async fn resume(&self, id: &str) -> Result<Reply, WorkflowsError> {
         let partition = partition_of(id);
@@ -284,7 +284,7 @@ impl Workflows {
     /// Returns an instance, or `None` if there is no such instance or it was removed.
     ///
     /// # Errors
-    /// [`WorkflowsError`]
+    /// [`RequestError`]
     pub async fn status(&self, id: &str) -> Result<Option<InstanceView>, WorkflowsError> {
         match self.query_partition(partition_of(id), &Query::Instance { id: id.to_owned() }).await? {
             Answer::Instance(view) => Ok(view),
@@ -295,7 +295,7 @@ impl Workflows {
     /// Returns the sum of the counts of all partitions. Each count is exact, but they are not read at the same moment.
     ///
     /// # Errors
-    /// [`WorkflowsError`] of the first partition that failed.
+    /// [`RequestError`] of the first partition that failed.
     pub fn counts(&self) -> BoxFuture<'_, Result<Counts, WorkflowsError>> {
         Box::pin(async move {
             let each = (0..PARTITIONS).map(|partition| self.counts_of(partition));
@@ -306,7 +306,7 @@ impl Workflows {
     /// Returns the counts of one partition.
     ///
     /// # Errors
-    /// [`WorkflowsError`]
+    /// [`RequestError`]
     pub async fn counts_of(&self, partition: u32) -> Result<Counts, WorkflowsError> {
         match self.query_partition(partition, &Query::Counts).await? {
             Answer::Counts(counts) => Ok(counts),
@@ -315,10 +315,10 @@ impl Workflows {
     }
 
     /// Lists unfinished instances of a partition in order of id, those after `after`, at most `limit` (capped at
-    /// [`crate::limits::PAGE_MAX`]). Empty after the last.
+    /// 1,000). Empty after the last.
     ///
     /// # Errors
-    /// [`WorkflowsError`]
+    /// [`RequestError`]
     pub async fn unfinished(
         &self,
         partition: u32,
@@ -334,7 +334,7 @@ impl Workflows {
     /// Reads events of an unfinished instance's journal from position `from` on, at most `limit`. Empty after the last.
     ///
     /// # Errors
-    /// [`WorkflowsError`]
+    /// [`RequestError`]
     #[doc(hidden)]
     pub async fn unfinished_journal(&self, id: &str, from: u32, limit: u32) -> Result<Vec<Event>, WorkflowsError> {
         match self.query_partition(partition_of(id), &Query::Journal { id: id.to_owned(), from, limit }).await? {

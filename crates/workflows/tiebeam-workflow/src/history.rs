@@ -32,7 +32,7 @@ pub struct HistoryEntry {
     /// The Raft term in which that node led.
     pub term: u64,
     /// The type of the event: for deployed definitions the name in AWS Step Functions, for code the name of the
-    /// [`Event`].
+    /// journal's event.
     pub event: String,
     /// The state or step that the event belongs to; empty if it belongs to the whole instance.
     pub name: String,

@@ -51,7 +51,7 @@ impl Registry {
     /// again up to each earlier step. No step and no compensation runs, and nothing is written.
     ///
     /// # Errors
-    /// [`WorkflowsError`] if instances can't be read.
+    /// [`RequestError`](crate::RequestError) if instances can't be read.
     pub fn replay<'a>(&'a self, workflows: &'a Workflows) -> BoxFuture<'a, Result<ReplayReport, WorkflowsError>> {
         Box::pin(async move {
             let mut report = ReplayReport::default();

@@ -36,7 +36,7 @@ const SETTLE: Duration = Duration::from_millis(10);
 /// The kit replays workflow code at every step. An instance whose code takes another path then, or uses a timer of
 /// tokio outside a step, is stuck.
 ///
-/// Workflows see the time begin at 2000-01-01T00:00:00Z. `docs/guides/workflows-in-rust.md` has an example.
+/// Workflows see the time begin at 2000-01-01T00:00:00Z.
 /// For workflows that use durable actors, take `DurableTestKit`, which adds them to this kit.
 pub struct TestKit {
     logs: MemoryLogs,

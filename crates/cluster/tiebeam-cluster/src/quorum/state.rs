@@ -15,7 +15,7 @@ use super::detector::QuorumDetector;
 /// Selects which part of a split cluster continues.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum SplitStrategy {
-    /// The part that reaches a majority of the [`Voters`](crate::Voters).
+    /// The part that reaches a majority of the voters.
     #[default]
     Majority,
     /// Every part: each node always has the status [`QuorumStatus::Majority`]. For clusters in which nothing depends
@@ -51,7 +51,7 @@ pub enum QuorumStatus {
     Majority,
     /// The node reaches no majority.
     CutOff {
-        /// When the majority was lost, on the clock of [`tiebeam_world::now`]; not when this was detected.
+        /// When the majority was lost, on the node's monotonic clock; not when this was detected.
         since: Instant,
     },
 }

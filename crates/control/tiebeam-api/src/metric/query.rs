@@ -11,9 +11,10 @@ use crate::operation::choices;
 /// Selects series of a metric, computes a function of each, and combines them.
 ///
 /// ```
+/// # mod tiebeam { pub use tiebeam_api as telemetry; }
 /// use std::time::Duration;
 ///
-/// use tiebeam_api::{MetricFunction, MetricQuery};
+/// use tiebeam::telemetry::{MetricFunction, MetricQuery};
 ///
 /// // Orders per second of each shop in Austria, for the last quarter of an hour.
 /// let query = MetricQuery::new("orders_total")

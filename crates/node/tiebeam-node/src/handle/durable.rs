@@ -50,6 +50,8 @@ impl DurableClients {
     }
 }
 
+// The module has the same condition, but the pages of `tiebeam` show only one that is written here.
+#[cfg(feature = "durable")]
 impl Handle {
     /// Returns the durable actors of the type `A`. This node needn't run their code.
     #[must_use]

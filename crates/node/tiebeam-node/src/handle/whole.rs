@@ -30,6 +30,8 @@ impl WholeClients {
     }
 }
 
+// The module has the same condition, but the pages of `tiebeam` show only one that is written here.
+#[cfg(feature = "node")]
 impl Handle {
     /// Returns the graph database that the setting `tiebeam/secrets/graphs/NAME` defines. Its calls fail while there is
     /// no such setting.

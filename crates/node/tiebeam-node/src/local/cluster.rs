@@ -39,7 +39,7 @@ pub struct EndedNode {
 impl LocalCluster {
     /// Takes the nodes that [`lay_out`](super::lay_out) returned for `dir`, without starting them. `program` must run a
     /// node when it is called as `PROGRAM node run --exit-with-stdin --config FILE`, as the command `tiebeam` and
-    /// every [`Program`](crate::Program) do.
+    /// every program that calls [`NodeBuilder::run`](crate::NodeBuilder::run) do.
     ///
     /// # Errors
     /// Returns [`LocalError::File`] if the directory for log files can't be created.

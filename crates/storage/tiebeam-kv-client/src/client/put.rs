@@ -18,7 +18,7 @@ pub struct Put<'a> {
     sent: Option<BoxFuture<'a, Result<Revision, KvError>>>,
 }
 
-/// A value for [`Kv::put`]: anything that converts into [`Bytes`], or a reference to text or bytes, which are copied.
+/// A value for [`Kv::put`]: anything that converts into `Bytes`, or a reference to text or bytes, which are copied.
 /// Write `&text` if `text` is a `&str` or a `&[u8]` that isn't static.
 ///
 /// The compiler infers `How`, which only keeps the implementations from overlapping.

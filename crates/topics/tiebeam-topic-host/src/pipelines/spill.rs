@@ -35,11 +35,12 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 /// of the pipeline.
 ///
 /// ```no_run
+/// # mod tiebeam { pub use tiebeam_pipeline as pipeline; }
 /// # use tiebeam_topic_host::TopicAccess;
 /// # use tiebeam_topic_host::pipelines::TopicSpill;
 /// # async fn example(handle: impl TopicAccess + Sync) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
 /// let spill = TopicSpill::open(&handle, "orders-overflow").await?;
-/// let (orders, stage) = tiebeam_pipeline::input_with_spill::<String>("orders", 10_000, spill);
+/// let (orders, stage) = tiebeam::pipeline::input_with_spill::<String>("orders", 10_000, spill);
 /// # Ok(())
 /// # }
 /// ```

@@ -30,7 +30,7 @@ pub enum PushError {
     /// The timestamp is below -1 or is `i64::MAX`.
     #[error("record has timestamp {0}, expected -1 or more")]
     Timestamp(i64),
-    /// More than [`HEADERS_MAX`] headers.
+    /// More than 65,536 headers.
     #[error("record has {0} headers, limit {HEADERS_MAX}")]
     Headers(usize),
     /// The timestamp lies further in the past than the topic allows.

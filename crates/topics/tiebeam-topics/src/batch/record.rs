@@ -31,7 +31,7 @@ pub struct Record {
     pub key: Option<Bytes>,
     /// Its value; `None` and empty differ.
     pub value: Option<Bytes>,
-    /// At most [`HEADERS_MAX`], in order.
+    /// At most 65,536, in order.
     pub headers: Vec<Header>,
 }
 

@@ -7,8 +7,8 @@ use crate::consumer::ProcessError;
 /// treats it as any other error.
 ///
 /// ```
-/// use tiebeam_topics::consumer::ProcessError;
-/// use tiebeam_topics::group::PermanentError;
+/// # mod tiebeam { pub mod topics { pub use tiebeam_topics::{consumer::ProcessError, group::PermanentError}; } }
+/// use tiebeam::topics::{PermanentError, ProcessError};
 ///
 /// fn amount(text: &str) -> Result<u32, ProcessError> {
 ///     Ok(text.parse::<u32>().map_err(PermanentError::new)?)

@@ -33,9 +33,9 @@ pub struct QueueOptions {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct TakeOptions {
-    /// The most jobs, up to [`JOBS_MAX`](super::JOBS_MAX). Default 1.
+    /// The most jobs, up to 1,000. Default 1.
     pub jobs_max: usize,
-    /// How long to wait if there is no job, up to [`WAIT_MAX`]. Default: not at all.
+    /// How long to wait if there is no job, up to 30 s. Default: not at all.
     pub wait: Duration,
     /// The length of the leases. Default: that of the queue.
     pub lease: Option<Duration>,
@@ -45,7 +45,7 @@ pub struct TakeOptions {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct WorkOptions {
-    /// How many jobs are handled at the same time, up to [`JOBS_MAX`](super::JOBS_MAX). Default 1.
+    /// How many jobs are handled at the same time, up to 1,000. Default 1.
     pub concurrency: usize,
     /// How long a job waits after its first failure, its second, and so on. The last delay repeats. Default 1 s, 10 s,
     /// 1 min.

@@ -95,7 +95,7 @@ impl Queue {
         self.settle(&[receipt], Outcome::Reject { error: error.to_owned() }).await
     }
 
-    /// Applies one outcome to up to [`JOBS_MAX`] jobs, with one command for each of their partitions.
+    /// Applies one outcome to up to 1,000 jobs, with one command for each of their partitions.
     ///
     /// A repetition succeeds and changes nothing, while it is among the last 2,048 takes and settlements of the queue
     /// in that partition.

@@ -9,7 +9,8 @@ use crate::partition::Retention;
 /// Changes of a topic's settings. They are made in order, and either all or none. Other settings stay as they are.
 ///
 /// ```
-/// use tiebeam_topics::settings::{Preset, SettingChanges};
+/// # mod tiebeam { pub use tiebeam_topics::settings as topics; }
+/// use tiebeam::topics::{Preset, SettingChanges};
 ///
 /// let changes = SettingChanges::new().preset(Preset::HighDurability).set("max.message.bytes", 5_000_000);
 /// ```

@@ -24,7 +24,7 @@ pub struct TopicSettings {
     /// The name of the nodes' directory for the segments; `None`: the data directory.
     pub directory: Option<String>,
     /// The largest batch of records that is accepted, in bytes as it is stored. Default 1 MiB, at most
-    /// [`LARGE_BATCH_BYTES_MAX`](crate::batch::LARGE_BATCH_BYTES_MAX).
+    /// 16,312 KiB.
     pub batch_bytes_max: usize,
     /// How batches are compressed when they are stored; `None`: as the producer sent them.
     pub compression: Option<Compression>,

@@ -21,6 +21,8 @@ pub struct ProtobufFormat {
     prefix: Bytes,
 }
 
+// The module has the same condition, but the pages of `tiebeam` show only one that is written here.
+#[cfg(feature = "protobuf")]
 impl Topics {
     /// Returns `topic` as a topic of protocol buffers, as [`Topics::typed`] does for JSON. Only with the feature
     /// `protobuf`.

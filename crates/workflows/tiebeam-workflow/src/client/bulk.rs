@@ -39,10 +39,10 @@ pub struct BulkOutcome {
 
 impl Workflows {
     /// Applies `action` to the instances that `filter` selects, at most `limit` (capped at
-    /// [`PAGE_MAX`](crate::limits::PAGE_MAX)), newest first. Call it again with [`BulkOutcome::next`] for the rest.
+    /// 1,000), newest first. Call it again with [`BulkOutcome::next`] for the rest.
     ///
     /// # Errors
-    /// [`WorkflowsError`] if the instances can't be listed; then no instance is changed.
+    /// [`RequestError`](crate::RequestError) if the instances can't be listed; then no instance is changed.
     pub async fn bulk(
         &self,
         filter: &InstanceFilter,

@@ -184,7 +184,7 @@ impl Workflows {
     /// A definition that is deployed under the name later continues its version numbers.
     ///
     /// # Errors
-    /// [`WorkflowsError`]; trying again is safe.
+    /// [`RequestError`](crate::RequestError); trying again is safe.
     pub async fn undeploy(&self, name: &str) -> Result<bool, WorkflowsError> {
         let partition = partition_of(name);
         let command = Command::RemoveDefinition { name: name.to_owned(), at_ms: self.client.clock().now_ms() };
@@ -199,7 +199,7 @@ impl Workflows {
     /// removed definition can be found by their number while they are kept.
     ///
     /// # Errors
-    /// [`WorkflowsError`]
+    /// [`RequestError`](crate::RequestError)
     pub async fn definition(&self, name: &str, version: Option<u32>) -> Result<Option<Definition>, WorkflowsError> {
         match self.query_partition(partition_of(name), &Query::Definition { name: name.to_owned(), version }).await? {
             Answer::Definition(definition) => Ok(definition),
@@ -210,7 +210,7 @@ impl Workflows {
     /// Lists all deployed definitions in order of name.
     ///
     /// # Errors
-    /// [`WorkflowsError`] of the first partition that failed.
+    /// [`RequestError`](crate::RequestError) of the first partition that failed.
     pub fn definitions(&self) -> BoxFuture<'_, Result<Vec<DefinitionSummary>, WorkflowsError>> {
         Box::pin(async move {
             let each = (0..PARTITIONS).map(|partition| self.definitions_of(partition));

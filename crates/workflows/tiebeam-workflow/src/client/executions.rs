@@ -29,7 +29,7 @@ impl Workflows {
     /// whether the journal has to be read.
     ///
     /// # Errors
-    /// [`WorkflowsError`]
+    /// [`RequestError`](crate::RequestError)
     #[doc(hidden)]
     pub async fn redrive_times(&self, id: &str, attributes: &Attributes) -> Result<Vec<i64>, WorkflowsError> {
         if !attributes.contains_key(REDRIVE_ATTRIBUTE) {
@@ -52,7 +52,7 @@ impl Workflows {
     /// Returns whether the cluster has version 3, so that all its nodes know redrives, map runs and published versions.
     ///
     /// # Errors
-    /// [`WorkflowsError`] for the partition of `id`.
+    /// [`RequestError`](crate::RequestError) for the partition of `id`.
     #[doc(hidden)]
     pub async fn is_finalized(&self, id: &str) -> Result<bool, WorkflowsError> {
         self.is_upgraded(partition_of(id)).await

@@ -78,7 +78,7 @@ impl Workflows {
     /// [`InstanceView::error`] before and after its first colon.
     ///
     /// # Errors
-    /// [`WorkflowsError`]
+    /// [`RequestError`](crate::RequestError)
     pub fn failure<'a>(
         &'a self,
         details: &'a InstanceDetails,
@@ -105,7 +105,7 @@ impl Workflows {
     /// Returns when the last event of an instance was recorded, in milliseconds since 1970.
     ///
     /// # Errors
-    /// [`WorkflowsError`]
+    /// [`RequestError`](crate::RequestError)
     #[doc(hidden)]
     pub async fn last_event_ms(&self, instance: &InstanceView) -> Result<Option<i64>, WorkflowsError> {
         let partition = partition_of(&instance.id);

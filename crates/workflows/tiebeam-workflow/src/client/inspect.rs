@@ -23,7 +23,7 @@ impl Workflows {
     /// Returns an instance with its input and times, or `None` if there is no such instance or it was removed.
     ///
     /// # Errors
-    /// [`WorkflowsError`]
+    /// [`RequestError`](crate::RequestError)
     pub async fn details(&self, id: &str) -> Result<Option<InstanceDetails>, WorkflowsError> {
         match self.query_partition(partition_of(id), &Query::Details { id: id.to_owned() }).await? {
             Answer::Details(details) => Ok(details.map(|details| *details)),
@@ -35,7 +35,7 @@ impl Workflows {
     /// does. It may still be running.
     ///
     /// # Errors
-    /// [`WorkflowsError`]
+    /// [`RequestError`](crate::RequestError)
     pub async fn wait(&self, id: &str, timeout: Duration) -> Result<Option<InstanceDetails>, WorkflowsError> {
         let now = self.details(id).await?;
         let runs = |details: &InstanceDetails| matches!(details.view.status, Status::Running | Status::Compensating);
@@ -49,7 +49,7 @@ impl Workflows {
     /// until `timeout`.
     ///
     /// # Errors
-    /// [`WorkflowsError`]
+    /// [`RequestError`](crate::RequestError)
     pub async fn wait_existing(&self, id: &str, timeout: Duration) -> Result<Option<InstanceDetails>, WorkflowsError> {
         let query = Query::Outcome { id: id.to_owned() };
         match self.query_stale(partition_of(id), &query, timeout).await? {
@@ -65,7 +65,7 @@ impl Workflows {
     /// history was removed.
     ///
     /// # Errors
-    /// [`WorkflowsError`]
+    /// [`RequestError`](crate::RequestError)
     pub async fn query(&self, id: &str, name: &str) -> Result<Option<Bytes>, WorkflowsError> {
         let partition = partition_of(id);
         let step = query_result_step(name);
@@ -78,11 +78,11 @@ impl Workflows {
         }
     }
 
-    /// Lists instances of all partitions, newest first, at most `limit` (capped at [`PAGE_MAX`]). For the next page,
+    /// Lists instances of all partitions, newest first, at most `limit` (capped at 1,000). For the next page,
     /// [`InstanceFilter::before`] is the start and the id of the last one.
     ///
     /// # Errors
-    /// [`WorkflowsError`] of the first partition that failed.
+    /// [`RequestError`](crate::RequestError) of the first partition that failed.
     pub fn list<'a>(
         &'a self,
         filter: &'a InstanceFilter,
@@ -107,7 +107,7 @@ impl Workflows {
     /// history was removed.
     ///
     /// # Errors
-    /// [`WorkflowsError`]
+    /// [`RequestError`](crate::RequestError)
     #[doc(hidden)]
     pub async fn recorded_events(&self, id: &str) -> Result<Vec<RecordedEvent>, WorkflowsError> {
         let mut rereads = 0;

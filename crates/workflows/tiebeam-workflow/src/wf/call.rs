@@ -57,7 +57,7 @@ impl Wf {
     /// put every value that decides the step's effect into `input`, and pass `()` if there is none. The fingerprint
     /// ignores the order of maps and hash sets, and fields that are `None`.
     ///
-    /// The result is at most [`STEP_BYTES_MAX`](crate::limits::STEP_BYTES_MAX) bytes encoded; a larger one makes the
+    /// The result is at most 256 KiB encoded; a larger one makes the
     /// instance stuck. So does a panic. Its type may change as far as serde can still read the recorded result.
     ///
     /// Dropping the future stops the attempt in progress; the step then counts as one whose outcome is unknown.

@@ -28,7 +28,7 @@ impl Wf {
     /// Queries get this run's answers until the next run gives others. This run's history and compensations are
     /// dropped, as are its steps in progress; its children continue.
     ///
-    /// The instance is stuck if `input` doesn't fit the function or exceeds [`INPUT_BYTES_MAX`] as JSON, or if the
+    /// The instance is stuck if `input` doesn't fit the function or exceeds 256 KiB as JSON, or if the
     /// cluster's version is below 4.
     ///
     /// ```
