@@ -1,7 +1,26 @@
-//! The typed client of the admin API. It needs the feature `admin`, which `node` includes.
+//! The typed client of the admin API, for tools that operate a cluster from outside. A service needs nothing from here.
 //!
 //! [`Client::send`] takes any of the [`operations`], and returns the type that its declaration names. The command
-//! `tiebeam` uses the same client. `docs/guides/admin-clients.md` has an example.
+//! `tiebeam` uses the same client.
+//!
+//! ```no_run
+//! use tiebeam::admin::Client;
+//! use tiebeam::admin::operations::PutKey;
+//!
+//! #[tokio::main]
+//! async fn main() -> tiebeam::Result<()> {
+//!     let token = std::env::var("TIEBEAM_TOKEN")?;
+//!     let address = "https://core-1:4000".parse()?;
+//!     let client = Client::builder(address).ca_file("web.pem").token(token).build()?;
+//!     let change = client.send(PutKey::new("shop/open", "yes")).await?;
+//!     println!("opened at revision {}", change.revision);
+//!     Ok(())
+//! }
+//! ```
+//!
+//! The [guide] shows errors and streams, and clients in other languages.
+//!
+#![doc = concat!("[guide]: ", env!("TIEBEAM_MANUAL"), "guides/admin-clients.md")]
 
 #[doc(inline)]
 pub use tiebeam_admin_client::api::Operation;

@@ -1,6 +1,8 @@
 //! Other systems as the ends of pipelines, and connectors of your own for declared bridges.
 //!
-//! `docs/guides/bridges.md` has examples.
+//! The [guide] has examples.
+//!
+#![doc = concat!("[guide]: ", env!("TIEBEAM_MANUAL"), "guides/bridges.md")]
 
 #[doc(inline)]
 pub use tiebeam_bridge::{
@@ -8,7 +10,7 @@ pub use tiebeam_bridge::{
     Origin, Outbound, Progress, Rejection, Secrets, Sink, dead_letter_topic, export, group, sink_stage,
 };
 
-/// Other Kafka brokers. It needs the feature `kafka-bridge`.
+/// Other Kafka brokers.
 #[cfg(feature = "kafka-bridge")]
 pub mod kafka {
     #[doc(inline)]
@@ -17,7 +19,7 @@ pub mod kafka {
     };
 }
 
-/// RabbitMQ. It needs the feature `rabbitmq`.
+/// RabbitMQ.
 #[cfg(feature = "rabbitmq")]
 pub mod rabbitmq {
     #[doc(inline)]

@@ -10,7 +10,8 @@
 //! const DOUBLE: Function<u64, u64> = Function::checked("double");
 //!
 //! for member in cluster.members() {
-//!     let doubled = cluster.rpc().call(member.node, &DOUBLE, &21, Duration::from_secs(1)).await?;
+//!     let timeout = Duration::from_secs(1);
+//!     let doubled = cluster.rpc().call(member.node, &DOUBLE, &21, timeout).await?;
 //!     println!("{} says {doubled}", member.node);
 //! }
 //! # Ok(())
@@ -18,8 +19,10 @@
 //! ```
 //!
 //! Only [`shared_data`] comes from the node: [`Handle::shared_data`](crate::Handle::shared_data).
-//! `docs/guides/clusters.md` says which of them fits which task, and `docs/guides/crdts-and-gossip.md` shows shared
-//! data.
+//! The [guide] says which of them fits which task, and [another] shows shared data.
+//!
+#![doc = concat!("[guide]: ", env!("TIEBEAM_MANUAL"), "guides/clusters.md")]
+#![doc = concat!("[another]: ", env!("TIEBEAM_MANUAL"), "guides/crdts-and-gossip.md")]
 
 #[doc(inline)]
 pub use tiebeam_node::cluster::{

@@ -4,12 +4,18 @@
 //!
 //! ```no_run
 //! # async fn example() -> tiebeam::Result<()> {
-//! let node = tiebeam::Node::builder().config_file("node.toml").set("node.zone", "eu-west-1a").start().await?;
+//! let node = tiebeam::Node::builder()
+//!     .config_file("node.toml")
+//!     .set("node.zone", "eu-west-1a")
+//!     .start()
+//!     .await?;
 //! # Ok(())
 //! # }
 //! ```
 //!
-//! `docs/reference/configuration.md` lists all keys with their defaults.
+//! The [reference] lists all keys with their defaults.
+//!
+#![doc = concat!("[reference]: ", env!("TIEBEAM_MANUAL"), "reference/configuration.md")]
 
 #[doc(inline)]
 pub use tiebeam_net::{Cookie, CookieTooShort, Credentials, CredentialsError, Identity, IdentityError, PemError};

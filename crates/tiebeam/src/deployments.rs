@@ -9,7 +9,9 @@
 //! # }
 //! ```
 //!
-//! `docs/guides/services.md` shows how to deploy a service.
+//! The [guide] shows how to deploy a service.
+//!
+#![doc = concat!("[guide]: ", env!("TIEBEAM_MANUAL"), "guides/services.md")]
 
 #[doc(no_inline)]
 pub use tiebeam_node::gateway::http;

@@ -1,12 +1,12 @@
 //! Keys: a replicated, linearizable store with transactions, watches, leases and locks.
 //!
-//! [`Kv`] is the API, on a node ([`Handle::kv`](crate::Handle::kv)) and in an external client
-//! ([`Client::kv`](crate::Client::kv)):
+//! [`Kv`] is the API, on a node ([`Handle::kv`](crate::Handle::kv)) and in an external client (`Client::kv`):
 //!
 //! ```no_run
-//! # async fn example(kv: tiebeam::kv::Kv) -> Result<(), tiebeam::kv::KvError> {
+//! # async fn example(node: tiebeam::Handle) -> tiebeam::Result<()> {
 //! use tiebeam::kv::{Txn, TxnReply};
 //!
+//! let kv = node.kv();
 //! let revision = kv.put("rate", "10").await?;
 //! // Writes only if nobody has changed the key since.
 //! let reply = kv.txn(&Txn::put_if("rate", revision, "20")).await?;
@@ -16,7 +16,9 @@
 //! ```
 //!
 //! A [`table`] stores typed rows in keys, and [`settings`] are keys with schemas and versions.
-//! `docs/guides/keys.md` shows all of them.
+//! The [guide] shows all of them.
+//!
+#![doc = concat!("[guide]: ", env!("TIEBEAM_MANUAL"), "guides/keys.md")]
 
 #[doc(inline)]
 pub use tiebeam_node::kv::{

@@ -1,92 +1,203 @@
-//! A fault-tolerant runtime for clustered programs, with the semantics of Erlang/OTP.
+//! A fault-tolerant runtime for clustered programs: actors with the semantics of Erlang/OTP, and durable actors,
+//! topics, workflows and keys that survive the loss of a machine. Your program is a node of the cluster, and needs no
+//! database or broker beside it.
 //!
-//! An actor is a process that owns its state and handles one message at a time. Other actors send messages to its
-//! address, link to it and monitor it, and a supervisor restarts it when it crashes. The attribute
-//! [`actor`](macro@actor) turns the methods of a type into the messages of an actor:
+//! # A first program
 //!
+//! ```toml
+//! [dependencies]
+//! tiebeam = { version = "0.1", features = ["durable"] }
+//! serde = { version = "1", features = ["derive"] }
+//! tokio = { version = "1", features = ["full"] }
 //! ```
-//! use std::time::Duration;
-//! use tiebeam::{Ctx, ExitReason, System};
 //!
+//! This program counts visits in a durable actor. It keeps its data in the directory `data`, so each run prints a
+//! higher number:
+//!
+#![cfg_attr(feature = "durable", doc = "```no_run")]
+#![cfg_attr(not(feature = "durable"), doc = "```ignore")]
+//! #[derive(Default, serde::Serialize, serde::Deserialize)]
 //! struct Counter {
-//!     n: u64,
+//!     visits: u64,
 //! }
 //!
-//! #[tiebeam::actor]
+//! #[tiebeam::durable(kind = "counter")]
 //! impl Counter {
-//!     async fn init(n: u64, _ctx: &mut Ctx<Self>) -> Result<Self, ExitReason> {
-//!         Ok(Self { n })
-//!     }
-//!
 //!     #[call]
-//!     fn add(&mut self, by: u64) -> u64 {
-//!         self.n += by;
-//!         self.n
-//!     }
-//!
-//!     #[cast]
-//!     fn reset(&mut self) {
-//!         self.n = 0;
+//!     fn visit(&mut self) -> u64 {
+//!         self.visits += 1;
+//!         self.visits
 //!     }
 //! }
 //!
 //! #[tokio::main]
 //! async fn main() -> tiebeam::Result<()> {
-//!     let system = System::local();
-//!     let counter = system.spawn::<Counter>(40).await?;
-//!     assert_eq!(counter.add(2).await?, 42);
-//!     counter.reset().await;
-//!     assert_eq!(counter.add(1).timeout(Duration::from_secs(1)).await?, 1);
-//!     counter.stop(ExitReason::Normal).await?;
+//!     let node = tiebeam::Node::builder().app(Counter::APP).dir("data").start().await?;
+//!     let visits = node.handle().durable::<Counter>().get("ada").visit().await?;
+//!     println!("visits: {visits}");
+//!     node.stop().await;
 //!     Ok(())
 //! }
 //! ```
 //!
-//! | Type | Purpose |
+//! # Find your task
+//!
+//! Each of these pages has an example. The [`prelude`] imports the most common names, and the [manual] has longer
+//! guides.
+//!
+//! ## Nodes
+//!
+//! | To | Use |
 //! |---|---|
-//! | [`System`] | starts and finds actors |
-//! | [`Ctx`] | what an actor can do: start others, link, monitor, set timers |
-//! | [`Supervisor`] | restarts actors that crash |
-//! | [`Pool`] | shares work among a fixed number of actors |
-//! | [`port`] | runs an outside program as an actor |
-//! | [`protocol`](macro@protocol) | lets code hold an address without knowing the actor's type |
-//! | [`guard`] | circuit breakers and rate limits for calls that may fail |
-//! | [`metrics`] | counters that a node shows at `/metrics` |
+//! | start a node in memory, in a directory or in a cluster | [`NodeBuilder`] |
+//! | reach actors, topics, workflows and keys from a node | [`Handle`] |
+//! | start your own code with each node | [`Application`] |
+//! | use a cluster from a program that is no node | [`Client`] |
+//! | pass on any error with `?`, and ask whether a retry can help | [`Error`] |
 //!
-//! The macros generate plain traits, [`Actor`], [`Handler`] and [`Deferred`]. You can also implement these by hand, and
-//! mix both ways.
+//! ## Actors
 //!
-//! `examples/` introduces one feature at a time, and `docs/getting-started.md` builds a first program.
-//! `docs/guides/from-erlang.md` and `docs/guides/from-tokio.md` start from what you already know.
-//! `docs/guarantees.md` lists what programs may rely on.
+//! An actor owns its state and handles one message at a time. If it crashes, its supervisor starts it anew.
 //!
-//! The feature `backup` includes `node`, and lets nodes write backups to a directory or to S3.
-//! The feature `encryption` includes `backup`, and lets them encrypt those backups.
-//! The feature `docker` adds the module `docker`, which makes containers children of supervisors.
-//! The feature `wasm` includes `node`, and lets nodes run deployments of WebAssembly modules.
-//! The feature `protobuf` lets types of `prost` travel between nodes as `Protobuf`, to ports, and through topics.
-//! The features `rabbitmq`, `kafka-bridge` and `graph` add connectors for bridges and pipelines, and `schemas` adds the
-//! schema registry. Each includes `node`.
-//!
-//! By default this crate runs the actors and [pipelines](pipeline) of one process. The feature `cluster` adds nodes,
-//! whose actors are started, called, linked and monitored in the same way. `durable` adds topics, durable actors and
-//! workflows to that, and `node` all the rest; `docs/guides/programs.md` compares them.
-//!
-//! | Item | Purpose |
+//! | To | Use |
 //! |---|---|
-//! | `Node` | starts and stops a node, as its `config` says |
-//! | `Handle` | gives an `Application` on a node access to everything below |
-//! | `Client` | uses keys, topics and workflows from a program that is no node |
-//! | `cluster` | members, names, groups, services, singletons and virtual actors |
-//! | `durable` | actors whose state, messages and timers survive their node |
-//! | `kv` | replicated keys |
-//! | `topics` | durable streams of records |
-//! | `workflow` | functions and state machines that survive crashes |
-//! | `schedule` | workflows that start by cron expressions and at intervals |
+//! | write an actor, start it and call it | [`actor`](mod@actor) |
+//! | handle casts, late replies and shutdown | [`#[actor]`](macro@actor) |
+//! | set timers, and watch other actors | [`Ctx`] |
+//! | restart an actor that crashes, and find it by name | [`ChildSpec`] |
+//! | restart several actors together | [`Supervisor`] |
+//! | share work among a fixed number of actors | [`pool`] |
+//! | call an actor without knowing its type | [`#[protocol]`](macro@protocol) |
 //!
-//! An error of a request says with `is_retryable` whether a retry can help, and with `may_have_been_done` whether it
-//! could repeat an effect; `docs/guides/retries.md` explains both.
+//! ## Durable state
+//!
+//! A durable actor is an object with a key, such as one account. The cluster stores each change before the call
+//! returns.
+//!
+//! | To | Use |
+//! |---|---|
+//! | write a durable actor, run it and call it | [`durable`][durable actors] |
+//! | set timers, send messages and publish records in the same commit | [`Tx`] |
+//! | store configuration, take locks and watch changes | [`kv`] |
+//! | cache values, and invalidate them on all nodes | [`cache`] |
+//!
+//! ## Topics
+//!
+//! A topic is a replicated log. Any number of consumer groups read it, each at its own pace.
+//!
+//! | To | Use |
+//! |---|---|
+//! | create a topic, publish records and consume them | [`topics`] |
+//! | publish and consume your own types | [`TypedTopic`] |
+//! | spread jobs over many workers | [`Queue`] |
+//! | read and write exactly once | [`TransactionalProducer`] |
+//! | transform a stream, with back-pressure | [`pipeline`] |
+//!
+//! ## Workflows
+//!
+//! A workflow is an async function that records each step, and continues on another node after a crash.
+//!
+//! | To | Use |
+//! |---|---|
+//! | write a workflow, run it and get its result | [`workflow`][workflows] |
+//! | retry and undo steps, sleep, and wait for signals | [`Wf`] |
+//! | start, signal and query an instance | [`Workflows`] |
+//! | test a workflow without waiting | [`TestKit`] |
+//! | start workflows at fixed times | [`schedule`] |
+//!
+//! ## Other processes
+//!
+//! | To | Use |
+//! |---|---|
+//! | list the members, and call functions on them | [`cluster`] |
+//! | run one actor for each key, on any node | [`virtual_actors`] |
+//! | run exactly one actor in the cluster | [`singletons`] |
+//! | run a program in any language as an actor | [`port`] |
+//! | protect calls with circuit breakers and rate limits | [`guard`] |
+//!
+//! # The admin client
+//!
+//! The module [`admin`] is a typed client of the HTTP API, for tools that operate a cluster from outside. A service
+//! needs nothing from it.
+//!
+//! # Features
+//!
+//! No feature is on by default. The crate then runs the actors, ports and pipelines of one process. Choose the first of
+//! `cluster`, `durable` and `node` that has what you need, because each takes longer to build.
+//!
+//! | Feature | Includes | Adds |
+//! |---|---|---|
+//! | `cluster` | `admin` | nodes, actors across nodes, keys, caches, metrics and the HTTP API |
+//! | `durable` | `cluster` | durable actors, topics, queues, workflows, events and `Client` |
+//! | `node` | `durable` | the dashboard, Kafka's protocol, schedules, routes, bridges, deployments and models |
+//! | `admin` | | the admin client |
+//! | `docker` | | containers as children of supervisors |
+//! | `protobuf` | | types of `prost` in messages, ports and topics |
+//! | `backup` | `node` | backups to a directory or to S3 |
+//! | `encryption` | `backup` | encrypted backups |
+//! | `graph` | `node` | queries of graph databases over Bolt, and bridges to them |
+//! | `kafka-bridge` | `node` | bridges to other Kafka brokers; it compiles librdkafka and links OpenSSL |
+//! | `rabbitmq` | `node` | bridges to RabbitMQ |
+//! | `onnx` | `node` | ONNX models that run on the nodes |
+//! | `schemas` | `node` | the schema registry |
+//! | `wasm` | `node` | deployments of WebAssembly modules |
+//!
+#![doc = concat!("[manual]: ", env!("TIEBEAM_MANUAL"), "README.md")]
+// The first definition of a link counts, so an item whose feature is off leads to the table of features.
+#![cfg_attr(
+    not(feature = "admin"),
+    doc = "
+[`admin`]: #features
+"
+)]
+#![cfg_attr(
+    not(feature = "cluster"),
+    doc = "
+[`NodeBuilder`]: #features
+[`Handle`]: #features
+[`Application`]: #features
+[`kv`]: #features
+[`cache`]: #features
+[`cluster`]: #features
+[`virtual_actors`]: #features
+[`singletons`]: #features
+"
+)]
+#![cfg_attr(
+    not(feature = "durable"),
+    doc = "
+[durable actors]: #features
+[`Client`]: #features
+[`Tx`]: #features
+[`topics`]: #features
+[`TypedTopic`]: #features
+[`Queue`]: #features
+[`TransactionalProducer`]: #features
+[workflows]: #features
+[`Wf`]: #features
+[`Workflows`]: #features
+[`TestKit`]: #features
+"
+)]
+#![cfg_attr(
+    not(feature = "node"),
+    doc = "
+[`schedule`]: #features
+"
+)]
+//! [durable actors]: mod@durable
+//! [`Tx`]: durable::Tx
+//! [`TypedTopic`]: topics::TypedTopic
+//! [`Queue`]: topics::Queue
+//! [`TransactionalProducer`]: topics::TransactionalProducer
+//! [workflows]: mod@workflow
+//! [`Wf`]: workflow::Wf
+//! [`Workflows`]: workflow::Workflows
+//! [`TestKit`]: workflow::TestKit
+//! [`virtual_actors`]: cluster::virtual_actors
+//! [`singletons`]: cluster::singletons
 
+#![cfg_attr(docsrs, feature(doc_cfg))]
 // Examples and guides must not teach former names.
 #![doc(test(attr(deny(deprecated), allow(unused))))]
 
@@ -115,6 +226,8 @@ mod init;
 pub mod kv;
 #[cfg(feature = "node")]
 pub mod model;
+// Rustdoc would put this module's feature on the methods of each type that it exports, such as those of `System`.
+#[cfg(not(doc))]
 #[cfg(feature = "cluster")]
 #[doc(hidden)]
 #[rustfmt::skip]
@@ -141,8 +254,8 @@ pub use metrics;
 pub use protocol::{AddrOf, BoxCall, BoxCast};
 #[doc(inline)]
 pub use tiebeam_actor::{
-    Actor, Addr, CallError, ChildSpec, Ctx, ExitReason, Handler, Info, Pid, ReplyTo, Strategy, Supervisor,
-    SupervisorSpec, System, agent, event_manager, pool, registry, state_machine, task,
+    Actor, Addr, CallError, ExitReason, Handler, Info, Pid, ReplyTo, Strategy, Supervisor, SupervisorSpec, System,
+    agent, event_manager, pool, registry, state_machine, task,
 };
 #[doc(hidden)]
 #[allow(deprecated, reason = "released programs use these names")]
@@ -174,7 +287,7 @@ pub use tiebeam_guard as guard;
 ///
 /// #[tiebeam::actor]
 /// impl Helpline {
-///     // Creates the state, in the new process. Takes one argument or none, and `ctx` if needed.
+///     // Creates the state, in the new process. Takes at most one argument, and `ctx`.
 ///     async fn init(name: String, ctx: &mut Ctx<Self>) -> Result<Self, ExitReason> {
 ///         if name.is_empty() {
 ///             return Err(ExitReason::Other("a helpline needs a name".into()));
@@ -195,8 +308,8 @@ pub use tiebeam_guard as guard;
 ///         self.callers.push(reply_to);
 ///     }
 ///
-///     // Never replies: `helpline.next(name).await`, or `helpline.try_next(name)?`, which doesn't wait for room
-///     // in the mailbox.
+///     // Never replies: `helpline.next(name).await`, or `helpline.try_next(name)?`,
+///     // which doesn't wait for room in the mailbox.
 ///     #[cast]
 ///     async fn next(&mut self, name: String, ctx: &mut Ctx<Self>) {
 ///         if let Some(reply_to) = self.callers.pop() {
@@ -249,8 +362,9 @@ pub use tiebeam_guard as guard;
 ///
 /// - a tuple struct for each message, named after the actor and the method, as in `HelplineNext(pub String)`;
 /// - `impl Actor for Helpline`, and [`Handler`] or [`Deferred`] for each message;
-/// - the trait `HelplineClient`, implemented for [`Addr<Helpline>`](Addr) and [`NamedAddr<Helpline>`](NamedAddr).
-///   Import it where you call the actor from another module. Its methods return [`Call`] and [`Cast`] without boxing;
+/// - the trait `HelplineClient`, implemented for [`Addr<Helpline>`](Addr) and
+///   [`NamedAddr<Helpline>`](actor::NamedAddr). Import it where you call the actor from another module. Its methods
+///   return [`Call`] and [`Cast`] without boxing;
 /// - with the feature `cluster`, the trait `HelplineVirtualClient`, which gives the methods that have a tag to the references
 ///   of virtual actors and singletons.
 ///
@@ -324,7 +438,8 @@ pub use tiebeam_macros::durable;
 ///
 /// ```
 /// use std::sync::Arc;
-/// use tiebeam::{AddrOf, BoxCall, BoxCast, CallError, Ctx, System};
+/// use tiebeam::actor::{AddrOf, BoxCall, BoxCast};
+/// use tiebeam::{CallError, Ctx, System};
 ///
 /// #[tiebeam::protocol]
 /// pub trait Ledger {
@@ -392,12 +507,12 @@ pub use tiebeam_macros::durable;
 ///
 /// For the trait, the macro generates a tuple struct for each message, named after the protocol and the method, as in
 /// `LedgerBalance(pub u64)`, and the trait that addresses implement. Its calls return a [`BoxCall`], which has a
-/// [`timeout`](BoxCall::timeout) and the errors of any call. Its casts return a [`BoxCast`]. For each cast there is
-/// also a method with the prefix `try_`, which doesn't wait; mocks need not implement it.
+/// [`timeout`](actor::BoxCall::timeout) and the errors of any call. Its casts return a [`BoxCast`]. For each cast there
+/// is also a method with the prefix `try_`, which doesn't wait; mocks need not implement it.
 ///
-/// [`Addr<A>`](Addr) and [`NamedAddr<A>`](NamedAddr) implement the trait for every actor `A` that handles the messages:
-/// each call through [`Deferred`], so that the actor may reply later, and each cast through [`Handler`]. Use `into` to
-/// convert them to an [`AddrOf`].
+/// [`Addr<A>`](Addr) and [`NamedAddr<A>`](actor::NamedAddr) implement the trait for every actor `A` that handles the
+/// messages: each call through [`Deferred`], so that the actor may reply later, and each cast through [`Handler`]. Use
+/// `into` to convert them to an [`AddrOf`].
 ///
 /// For the `impl` block, the macro generates the handlers, and keeps the methods as inherent methods. Here a call may
 /// be `#[call(deferred)]`. The block must contain all methods of the protocol, unless their messages are handled by
@@ -429,14 +544,16 @@ pub use tiebeam_macros::protocol;
 #[cfg(feature = "durable")]
 pub use tiebeam_macros::workflow;
 #[cfg(feature = "cluster")]
-#[doc(inline)]
-pub use tiebeam_node::{
-    AdminConnectorError, AppError, Application, Handle, Node, NodeBuilder, ProgramError, ReloadError, StartError,
-    collect_metrics, telemetry,
-};
+#[doc(no_inline)]
+pub use tiebeam_node::BoxFuture;
 #[cfg(feature = "cluster")]
 #[doc(no_inline)]
-pub use tiebeam_node::{BoxFuture, Bytes};
+pub use tiebeam_node::Bytes;
+#[cfg(feature = "cluster")]
+#[doc(inline)]
+pub use tiebeam_node::{
+    AdminConnectorError, AppError, Node, NodeBuilder, ProgramError, ReloadError, StartError, collect_metrics, telemetry,
+};
 #[cfg(feature = "durable")]
 #[doc(inline)]
 pub use tiebeam_node::{Client, TopicAccess};
@@ -456,29 +573,196 @@ pub use tiebeam_world::now;
 #[doc(inline)]
 pub use tiebeam_world::spans;
 
+// Rustdoc puts these comments before those of the inner crates, whose examples can't use the macros.
+/// Tells a supervisor how to start an actor, and to start it again after a crash.
+///
+/// A restarted actor has a new address, so give it a name and call it by that:
+///
+/// ```
+/// use tiebeam::{ChildSpec, Supervisor, SupervisorSpec, System};
+///
+/// struct Stock(u64);
+///
+/// #[tiebeam::actor]
+/// impl Stock {
+///     fn init(pears: u64) -> Self {
+///         Self(pears)
+///     }
+///
+///     #[call]
+///     fn count(&self) -> u64 {
+///         self.0
+///     }
+/// }
+///
+/// #[tokio::main]
+/// async fn main() -> tiebeam::Result<()> {
+///     let system = System::local();
+///     let child = ChildSpec::new("stock", |starter| {
+///         starter.named("stock").spawn::<Stock>(10)
+///     });
+///     system.spawn::<Supervisor>(SupervisorSpec::one_for_one().child(child)).await?;
+///
+///     let stock = system.named::<Stock>(system.node(), "stock");
+///     assert_eq!(stock.count().await?, 10);
+///     Ok(())
+/// }
+/// ```
+///
+/// A node has its own system and supervisor: pass the child to `node.handle().supervise`, and find it through
+/// `node.handle().system()`.
+///
+/// # Details
+#[doc(inline)]
+pub use tiebeam_actor::ChildSpec;
+/// Lets an actor set timers, and start and watch other actors.
+///
+/// A method gets it by taking `&mut Ctx<Self>`. Timers, and the ends of watched actors, arrive as an [`Info`]:
+///
+/// ```
+/// use std::time::Duration;
+/// use tiebeam::{Ctx, Info};
+///
+/// const TICK: u64 = 1;
+///
+/// struct Clock {
+///     seconds: u64,
+/// }
+///
+/// #[tiebeam::actor]
+/// impl Clock {
+///     fn init(ctx: &mut Ctx<Self>) -> Self {
+///         ctx.send_after(Duration::from_secs(1), TICK);
+///         Self { seconds: 0 }
+///     }
+///
+///     #[info]
+///     fn on_info(&mut self, info: Info, ctx: &mut Ctx<Self>) {
+///         if info == Info::Timer(TICK) {
+///             self.seconds += 1;
+///             ctx.send_after(Duration::from_secs(1), TICK);
+///         }
+///     }
+/// }
+/// ```
+///
+/// # Details
+#[doc(inline)]
+pub use tiebeam_actor::Ctx;
+/// Code of your own that starts and stops with a node, and has a section in its configuration.
+///
+/// Durable actors and workflows are applications already. Write one to start actors or consumers on every node that
+/// runs your program:
+///
+/// ```no_run
+/// use tiebeam::agent::Agent;
+/// use tiebeam::config::toml;
+/// use tiebeam::{AppError, Application, BoxFuture, ChildSpec, Handle, Node};
+///
+/// struct Shop;
+///
+/// impl Application for Shop {
+///     fn name(&self) -> &'static str {
+///         "shop"
+///     }
+///
+///     fn start(
+///         &self,
+///         node: Handle,
+///         _settings: toml::Table,
+///     ) -> BoxFuture<'static, Result<(), AppError>> {
+///         Box::pin(async move {
+///             node.supervise(ChildSpec::actor::<Agent<u64>>("stock", 10)).await?;
+///             Ok(())
+///         })
+///     }
+/// }
+///
+/// fn main() -> std::process::ExitCode {
+///     Node::builder().app(Shop).dir("data").run()
+/// }
+/// ```
+///
+/// # Details
+#[cfg(feature = "cluster")]
+#[doc(inline)]
+pub use tiebeam_node::Application;
+/// Leads from a running [`Node`] to its actors, keys, topics and workflows.
+///
+/// [`Node::handle`] returns it. Pass a clone to the actors and tasks that need the cluster:
+///
+/// ```
+/// use tiebeam::{ChildSpec, Handle, Node};
+///
+/// struct Greeter {
+///     node: Handle,
+/// }
+///
+/// #[tiebeam::actor]
+/// impl Greeter {
+///     fn init(node: Handle) -> Self {
+///         Self { node }
+///     }
+///
+///     #[call]
+///     async fn greet(&mut self, name: String) -> tiebeam::Result<()> {
+///         self.node.kv().put("last-guest", name).await?;
+///         Ok(())
+///     }
+/// }
+///
+/// #[tokio::main]
+/// async fn main() -> tiebeam::Result<()> {
+///     let node = Node::builder().in_memory().start().await?;
+///     let handle = node.handle().clone();
+///     let child = ChildSpec::new("greeter", move |starter| {
+///         starter.named("greeter").spawn::<Greeter>(handle.clone())
+///     });
+///     node.handle().supervise(child).await?;
+///
+///     let system = node.handle().system();
+///     let greeter = system.named::<Greeter>(system.node(), "greeter");
+///     // The first `?` is for the call, and the second for the method's own result.
+///     greeter.greet("Ada".to_owned()).await??;
+///     node.stop().await;
+///     Ok(())
+/// }
+/// ```
+///
+/// # Details
+#[cfg(feature = "cluster")]
+#[doc(inline)]
+pub use tiebeam_node::Handle;
+
 /// Alert rules that each node evaluates over its own metrics: see [`Handle::alerts`].
 #[cfg(feature = "cluster")]
 pub mod alerts {
+    #[doc(hidden)]
+    pub use tiebeam_node::alerts::RULES_MAX;
     #[doc(inline)]
     pub use tiebeam_node::alerts::{
-        AlertList, AlertRule, AlertRuleError, AlertRuleOrigin, AlertRuleView, AlertView, Alerts, RULES_MAX,
+        AlertList, AlertRule, AlertRuleError, AlertRuleOrigin, AlertRuleView, AlertView, Alerts,
     };
 }
 
 /// Named, bounded background work that is drained when its node stops: see [`Handle::tasks`].
 #[cfg(feature = "cluster")]
 pub mod background {
+    #[doc(hidden)]
+    pub use tiebeam_node::tasks::NAME_BYTES_MAX;
     #[doc(inline)]
-    pub use tiebeam_node::tasks::{BackgroundTask, CancelTaskError, NAME_BYTES_MAX, SpawnTaskError, TaskView, Tasks};
+    pub use tiebeam_node::tasks::{BackgroundTask, CancelTaskError, SpawnTaskError, TaskView, Tasks};
 }
 
 /// How much CPU, memory, disk and file handles a node uses, and whether it takes new work: see [`Handle::resources`].
 #[cfg(feature = "cluster")]
 pub mod resources {
+    #[doc(hidden)]
+    pub use tiebeam_node::resources::HYSTERESIS_PERCENT;
+    #[doc(hidden)]
+    pub use tiebeam_node::resources::Thresholds;
     #[doc(inline)]
-    pub use tiebeam_node::resources::{
-        Alarm, Capacity, HYSTERESIS_PERCENT, Level, Overloaded, Resource, ResourceMonitor, Thresholds, Usage,
-    };
+    pub use tiebeam_node::resources::{Alarm, Capacity, Level, Overloaded, Resource, ResourceMonitor, Usage};
 }
 
 /// Items that the generated code uses. Not part of the API.

@@ -9,8 +9,10 @@
 //!
 //! #[tokio::main]
 //! async fn main() -> Result<(), BoxError> {
-//!     let squares = Flow::from_stage("squares", source::iter("numbers", 1..=10_u64)).map(|n| n * n);
-//!     squares.for_each(|square| println!("{square}")).start(&System::local()).await?.wait().await?;
+//!     let numbers = source::iter("numbers", 1..=10_u64);
+//!     let squares = Flow::from_stage("squares", numbers).map(|n| n * n);
+//!     let printer = squares.for_each(|square| println!("{square}"));
+//!     printer.start(&System::local()).await?.wait().await?;
 //!     Ok(())
 //! }
 //! ```
@@ -19,7 +21,9 @@
 //! its event again. Events are in memory: a producer that reads from a durable source learns through an [`Ack`] which
 //! of them are handled.
 //!
-//! The feature `durable` adds stages that read and write topics. `docs/guides/pipelines.md` shows them.
+//! The feature `durable` adds stages that read and write topics. The [guide] shows them.
+//!
+#![doc = concat!("[guide]: ", env!("TIEBEAM_MANUAL"), "guides/pipelines.md")]
 
 #[cfg(feature = "durable")]
 #[doc(inline)]

@@ -18,10 +18,14 @@
 //! ```
 //!
 //! The port ends with its program, and the program and its children end with the port. Standard error goes to the log.
-//! `docs/guides/ports.md` describes the protocols, pools of ports, and how programs are stopped.
+//! The [guide] describes the protocols, pools of ports, and how programs are stopped.
+//!
+#![doc = concat!("[guide]: ", env!("TIEBEAM_MANUAL"), "guides/ports.md")]
 
+#[doc(hidden)]
+pub use tiebeam_ports::OUTPUT_LINES_MAX;
 #[doc(inline)]
 pub use tiebeam_ports::{
-    CloseInput, MESSAGE_BYTES_MAX, Message, OUTPUT_LINES_MAX, OutputLine, OutputStream, Port, PortClient, PortConfig,
-    PortError, PortMessage, PortObserver, PortStatus, Protocol, Request,
+    CloseInput, MESSAGE_BYTES_MAX, Message, OutputLine, OutputStream, Port, PortClient, PortConfig, PortError,
+    PortMessage, PortObserver, PortStatus, Protocol, Request,
 };

@@ -5,7 +5,8 @@
 //!
 //! #[tokio::main]
 //! async fn main() -> tiebeam::Result<()> {
-//!     let supervisor = System::local().spawn::<Supervisor>(SupervisorSpec::new(Strategy::OneForOne)).await?;
+//!     let spec = SupervisorSpec::new(Strategy::OneForOne);
+//!     let supervisor = System::local().spawn::<Supervisor>(spec).await?;
 //!     supervisor.stop(ExitReason::Normal).await?;
 //!     Ok(())
 //! }
