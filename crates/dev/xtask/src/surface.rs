@@ -1,4 +1,5 @@
 //! The documented items of the crate `tiebeam` are those of a list, and their signatures name no other types of ours.
+//! Their pages mention nothing that only a clone has, because most readers are on docs.rs.
 //!
 //! The check reads rustdoc's HTML as a user does: it starts at the crate's page and follows the tables of items. So it
 //! also finds the items of a whole crate that is exported as a module.
@@ -19,6 +20,8 @@ const IMPLEMENTATIONS: [&str; 5] = [
     "id=\"foreign-impls\"",
     "id=\"implementors\"",
 ];
+/// The folders of the repository that comments are likely to mention.
+const FOLDERS: [&str; 5] = ["crates/", "docs/", "examples/", "scripts/", "testbed/"];
 
 /// The items that a reader reaches, each with its page.
 #[derive(Debug)]
@@ -46,7 +49,7 @@ impl Surface {
         self.0.keys().map(String::as_str)
     }
 
-    /// Compares the items with the text of [`LIST`], and checks their signatures.
+    /// Compares the items with the text of [`LIST`], and checks their signatures and texts.
     #[must_use]
     pub fn check(&self, list: &str) -> Vec<Finding> {
         let listed: BTreeSet<&str> = list.lines().collect();
@@ -59,7 +62,13 @@ impl Surface {
         });
         let former = self.0.iter().filter(|(_, page)| declarations(page).contains("stab deprecated"));
         let former = former.map(|(item, _)| format!("{item} shows a former name: hide it where it is defined"));
-        added.chain(removed).chain(leaks).chain(former).map(|message| Finding::file(LIST, message)).collect()
+        let mentions = self.0.iter().flat_map(|(item, page)| {
+            let mention = move |word| format!("{item} mentions {word}, which users lack: say the fact, or link to it");
+            clone_only_words(page).into_iter().map(mention)
+        });
+
+        let messages = added.chain(removed).chain(leaks).chain(former).chain(mentions);
+        messages.map(|message| Finding::file(LIST, message)).collect()
     }
 }
 
@@ -74,6 +83,23 @@ fn unexported_types(page: &str) -> BTreeSet<&str> {
     let links = declarations(page).split("<a class=").skip(1).filter_map(|rest| rest.split('>').next());
     let leaves = |link: &&str| attributes(link, "href").any(|target| target.contains("../tiebeam_"));
     links.filter(leaves).flat_map(|link| attributes(link, "title")).collect()
+}
+
+/// Returns the files of the repository and the paths of inner crates in the text of a page, and its links to such
+/// files.
+fn clone_only_words(page: &str) -> BTreeSet<String> {
+    let html = declarations(page);
+    let text: String = html.split('<').filter_map(|piece| Some(piece.split_once('>')?.1)).collect();
+    let words = text.split(|c: char| !c.is_alphanumeric() && !"/_-.:#".contains(c));
+    let candidates = words.map(|word| word.trim_end_matches(['.', ':'])).chain(attributes(html, "href"));
+    candidates.filter(|word| is_clone_only(word)).map(str::to_owned).collect()
+}
+
+fn is_clone_only(word: &str) -> bool {
+    let path = word.split('#').next().unwrap_or(word).trim_start_matches("../");
+    let is_file = path.ends_with(".md") || FOLDERS.iter().any(|folder| path.starts_with(folder));
+    let is_inner_path = word.starts_with("tiebeam_") && word.contains("::");
+    (is_file && !word.contains("://")) || is_inner_path
 }
 
 /// Returns the values of the attribute `name` in a piece of HTML.
@@ -135,6 +161,17 @@ mod tests {
         let pages = [(START, r#"<dt><a href="type.Old.html"></dt>"#), ("tiebeam/type.Old.html", "stab deprecated")];
         let expected = "tiebeam::Old type shows a former name: hide it where it is defined";
         assert_eq!(findings(&pages, "tiebeam::Old type\n"), [expected]);
+    }
+
+    #[test]
+    fn files_of_the_clone_and_inner_crates_are_reported_but_links_to_the_manual_are_not() {
+        let kv = r#"<p>See <code>docs/guides/keys.md</code>, wal.md. Or <a href="../../docs/adr/1.md#why">this</a>.</p>
+            <pre><span class="kw">use </span>tiebeam_kv::Kv; <span class="kw">use </span>tiebeam::kv::Txn;</pre>
+            <a href="https://example.org/blob/v1/docs/keys.md">guide</a> has <code>tiebeam_kv_keys</code>"#;
+        let pages = [(START, r#"<dt><a href="struct.Kv.html"></dt>"#), ("tiebeam/struct.Kv.html", kv)];
+        let expected = ["../../docs/adr/1.md#why", "docs/guides/keys.md", "tiebeam_kv::Kv", "wal.md"]
+            .map(|word| format!("tiebeam::Kv struct mentions {word}, which users lack: say the fact, or link to it"));
+        assert_eq!(findings(&pages, "tiebeam::Kv struct\n"), expected);
     }
 
     #[test]

@@ -1,6 +1,13 @@
-//! Relative links in Markdown files have an existing target.
+//! Relative links in Markdown files, and the links of doc comments to the manual, have an existing target.
 
 use crate::{Finding, Tree};
+
+/// What precedes the page in a doc comment's link to the manual. The build script of `tiebeam` sets the variable.
+const MANUAL_LINK: &str = r#"env!("TIEBEAM_MANUAL"), ""#;
+/// The sources that can have such links.
+const LIBRARY: &str = "crates/tiebeam/src/";
+/// The page from which those links start.
+const MANUAL: &str = "docs/README.md";
 
 /// Checks every relative link of every Markdown file, its heading too where it names one.
 pub(super) fn check(tree: &Tree) -> Vec<Finding> {
@@ -10,7 +17,21 @@ pub(super) fn check(tree: &Tree) -> Vec<Finding> {
             findings.extend(violation(tree, path, text, link).map(|message| Finding::line(path, line, message)));
         }
     }
+
+    for (path, text) in tree.sources().filter(|(path, _)| path.starts_with(LIBRARY)) {
+        for (line, link) in manual_links(text) {
+            findings.extend(violation(tree, MANUAL, "", link).map(|message| Finding::line(path, line, message)));
+        }
+    }
     findings
+}
+
+/// Returns the pages of the manual that a source links to, with their lines.
+fn manual_links(text: &str) -> impl Iterator<Item = (usize, &str)> {
+    (1..).zip(text.lines()).filter_map(|(number, line)| {
+        let rest = line.split_once(MANUAL_LINK)?.1;
+        Some((number, rest.split_once('"')?.0))
+    })
 }
 
 fn violation(tree: &Tree, path: &str, text: &str, link: &str) -> Option<String> {
@@ -89,6 +110,17 @@ mod tests {
                 "docs/a.md:3: link to adr/0001-a.md#why-not names no heading there",
                 "docs/a.md:4: link to #nowhere names no heading there",
             ],
+        );
+    }
+
+    #[test]
+    fn dead_link_of_a_doc_comment_to_the_manual_is_reported() {
+        let source = r#"#![doc = concat!("[a]: ", env!("TIEBEAM_MANUAL"), "guides/a.md")]
+            #![doc = concat!("[b]: ", env!("TIEBEAM_MANUAL"), "guides/gone.md")]"#;
+        assert_found(
+            check,
+            &[("crates/tiebeam/src/kv.rs", source), ("docs/guides/a.md", "")],
+            &["crates/tiebeam/src/kv.rs:2: link to guides/gone.md leads nowhere"],
         );
     }
 
