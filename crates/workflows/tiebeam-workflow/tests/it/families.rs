@@ -11,11 +11,11 @@ use crate::shop::{Shop, call, child, each, flow, named_child, pack, pause};
 
 const ALL_SHIPPED: [&str; 6] = ["charge 1", "charge 2", "charge 3", "ship 1", "ship 2", "ship 3"];
 
-/// Runs `order` with three parcels. Parcel 1 fails while the others wait between their charge and their shipment.
-async fn fail_order(shop: &Shop, parcel_task: Value, charge: Value) {
+/// Runs `order` with three packages. Package 1 fails while the others wait between their charge and their shipment.
+async fn fail_order(shop: &Shop, package_task: Value, charge: Value) {
     let dry = json!({ "Type": "Wait", "SecondsPath": "$" });
-    shop.deploy("parcel", &[("Charge", charge), ("Dry", dry), ("Ship", call("ship"))]).await;
-    shop.deploy("order", &[("Parcels", each(parcel_task))]).await;
+    shop.deploy("package", &[("Charge", charge), ("Dry", dry), ("Ship", call("ship"))]).await;
+    shop.deploy("order", &[("Packages", each(package_task))]).await;
 
     shop.service.refuse(&["ship 1"]);
     shop.run_to_failure("o", "order", json!([1, 2, 3])).await;
@@ -24,9 +24,9 @@ async fn fail_order(shop: &Shop, parcel_task: Value, charge: Value) {
 
 #[tokio::test(start_paused = true)]
 async fn retry_revives_all_descendants_that_the_parent_has_cancelled() {
-    for task in [child("parcel"), named_child("parcel"), child("box")] {
+    for task in [child("package"), named_child("package"), child("box")] {
         let shop = Shop::open().await;
-        shop.deploy("box", &[("Parcel", child("parcel"))]).await;
+        shop.deploy("box", &[("Package", child("package"))]).await;
         fail_order(&shop, task, call("charge")).await;
         shop.kit.skip(Duration::from_secs(60)).await;
         assert_eq!(shop.service.effects(), ALL_SHIPPED[..3]);
@@ -43,9 +43,9 @@ async fn retry_revives_all_descendants_that_the_parent_has_cancelled() {
 #[tokio::test(start_paused = true)]
 async fn retry_that_overtakes_the_cancellation_of_the_children_succeeds() {
     let shop = Shop::open().await;
-    fail_order(&shop, named_child("parcel"), call("charge")).await;
+    fail_order(&shop, named_child("package"), call("charge")).await;
     shop.workflows().retry("o").await.unwrap();
-    shop.workflows().cancel("parcel:no-3", "workflow o doesn't wait for it any more").await.ok();
+    shop.workflows().cancel("package:no-3", "workflow o doesn't wait for it any more").await.ok();
 
     shop.expect("o", Status::Completed).await;
     assert_eq!(shop.service.effects(), ALL_SHIPPED);
@@ -53,7 +53,7 @@ async fn retry_that_overtakes_the_cancellation_of_the_children_succeeds() {
 
 #[tokio::test(start_paused = true)]
 async fn redrive_repeats_no_effect_of_the_children() {
-    for task in [child("parcel"), named_child("parcel")] {
+    for task in [child("package"), named_child("package")] {
         let shop = Shop::open().await;
         fail_order(&shop, task, call("charge")).await;
         shop.service.refuse(&["ship 2"]);
@@ -73,7 +73,7 @@ async fn child_that_has_undone_its_work_does_it_again() {
     let shop = Shop::open().await;
     let mut charge = call("charge");
     charge["Compensate"] = json!("durable:shop/refund");
-    fail_order(&shop, named_child("parcel"), charge).await;
+    fail_order(&shop, named_child("package"), charge).await;
     shop.kit.skip(Duration::from_secs(60)).await;
 
     shop.workflows().retry("o").await.unwrap();
@@ -85,11 +85,11 @@ async fn child_that_has_undone_its_work_does_it_again() {
 #[tokio::test(start_paused = true)]
 async fn child_whose_failure_was_caught_is_no_dead_letter() {
     let shop = Shop::open().await;
-    let mut task = child("parcel");
+    let mut task = child("package");
     task["Retry"] = json!([{ "ErrorEquals": ["States.ALL"], "MaxAttempts": 1 }]);
     task["Catch"] = json!([{ "ErrorEquals": ["States.ALL"], "Next": "Rest" }]);
-    shop.deploy("parcel", &[("Ship", call("ship"))]).await;
-    shop.deploy("order", &[("Parcel", task), ("Rest", pause(1))]).await;
+    shop.deploy("package", &[("Ship", call("ship"))]).await;
+    shop.deploy("order", &[("Package", task), ("Rest", pause(1))]).await;
 
     shop.service.refuse(&["ship 1"]);
     shop.workflows().start_deployed("o", "order", None, "1").await.unwrap();
@@ -102,15 +102,15 @@ async fn child_whose_failure_was_caught_is_no_dead_letter() {
 async fn one_retry_of_code_continues_all_its_concurrent_children() {
     let shop = Shop::with_code(|registry, _| {
         registry.register("order", |wf, _: Bytes| async move {
-            let parcel = |input: &'static str| wf.call_child_bytes(input, ChildWorkflow::deployed("parcel", input));
-            let (first, second, third) = futures::join!(parcel("1"), parcel("2"), parcel("3"));
+            let package = |input: &'static str| wf.call_child_bytes(input, ChildWorkflow::deployed("package", input));
+            let (first, second, third) = futures::join!(package("1"), package("2"), package("3"));
             wf.set_query_result("progress", "all").await;
             Ok::<_, WorkflowError>([second?, first?, third?].concat().into())
         });
     })
     .await;
     let dry = json!({ "Type": "Wait", "SecondsPath": "$" });
-    shop.deploy("parcel", &[("Charge", call("charge")), ("Dry", dry), ("Ship", call("ship"))]).await;
+    shop.deploy("package", &[("Charge", call("charge")), ("Dry", dry), ("Ship", call("ship"))]).await;
     shop.service.refuse(&["ship 1", "ship 2"]);
     shop.workflows().start("o", "order", "").await.unwrap();
     shop.expect("o", Status::Failed).await;
@@ -125,7 +125,7 @@ async fn one_retry_of_code_continues_all_its_concurrent_children() {
 async fn retry_of_code_does_not_go_back_behind_a_step_that_has_cleaned_up() {
     let shop = Shop::with_code(|registry, _| {
         registry.register("order", |wf, _: Bytes| async move {
-            let shipped = wf.call_child_bytes("ship", ChildWorkflow::deployed("parcel", "1")).await;
+            let shipped = wf.call_child_bytes("ship", ChildWorkflow::deployed("package", "1")).await;
             if shipped.is_err() {
                 wf.call_child_bytes("refund", ChildWorkflow::deployed("refund", "1")).await?;
             }
@@ -133,7 +133,7 @@ async fn retry_of_code_does_not_go_back_behind_a_step_that_has_cleaned_up() {
         });
     })
     .await;
-    shop.deploy("parcel", &[("Ship", call("ship"))]).await;
+    shop.deploy("package", &[("Ship", call("ship"))]).await;
     shop.deploy("refund", &[("Refund", call("refund"))]).await;
     shop.service.refuse(&["ship 1"]);
     shop.workflows().start("o", "order", "").await.unwrap();
@@ -164,7 +164,7 @@ async fn fork_repeats_no_task_that_ended_before_its_event() {
 }
 
 /// Copies the workflows of `old` into the empty `new`, as a backup and a restore do.
-async fn restore(old: &Shop, new: &Shop) {
+pub(crate) async fn restore(old: &Shop, new: &Shop) {
     for mut export in old.workflows().freeze(1).await.unwrap() {
         let mut restore = new.workflows().restore_partition(export.partition, 7);
         while let Some(piece) = export.next_piece().await.unwrap() {
