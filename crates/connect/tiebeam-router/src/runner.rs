@@ -342,9 +342,13 @@ impl RunningRoute {
             Err(error) => return Err(SendError::Outage(error_chain(&error))),
         };
 
+        let incarnation_of = |Delivery { record, partition, .. }: &Delivery| {
+            let present = || source.as_ref().map_or(0, |source| source.incarnation_at(*partition, record.offset));
+            tiebeam_topics::item::incarnation::noted(topic, *partition, record).unwrap_or_else(present)
+        };
         let input = |delivery: &Delivery| Input {
             topic: topic.to_owned(),
-            incarnation: source.as_ref().map_or(0, |source| source.incarnation_at(delivery.partition, delivery.offset)),
+            incarnation: incarnation_of(delivery),
             partition: delivery.partition,
             record: delivery.record.clone(),
             decoded: None,

@@ -14,7 +14,7 @@ use tiebeam_wire::{GroupId, NodeId};
 use crate::Offset;
 use crate::batch::Record;
 use crate::internal::InternalTopic;
-use crate::item::ItemId;
+use crate::item::{ItemId, incarnation};
 pub use crate::partition::Retention;
 use crate::schema::Schemas;
 use crate::settings::{SettingChanges, SettingError, TopicConfig, TopicSettings};
@@ -141,8 +141,20 @@ impl TopicEntry {
     }
 
     /// Returns the id of a record that was read from `partition`.
-    pub(crate) fn item_id(&self, partition: u32, record: &Record) -> ItemId {
-        ItemId::of(self.incarnation_at(partition, record.offset), partition, record)
+    #[must_use]
+    #[doc(hidden)]
+    pub fn item_id(&self, partition: u32, record: &Record) -> ItemId {
+        ItemId::of(self.incarnation_of(partition, record), partition, record)
+    }
+
+    /// Lets a record that was read from `partition` keep its id after this topic is deleted.
+    pub(crate) fn note_incarnation(&self, partition: u32, record: &mut Record) {
+        incarnation::note(self.incarnation_of(partition, record), &self.meta.name, partition, record);
+    }
+
+    fn incarnation_of(&self, partition: u32, record: &Record) -> u64 {
+        let noted = incarnation::noted(&self.meta.name, partition, record);
+        noted.unwrap_or_else(|| self.incarnation_at(partition, record.offset))
     }
 
     /// Returns whether a [`Retention`] of cluster version 2 says all about its settings.

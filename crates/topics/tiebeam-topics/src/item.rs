@@ -1,8 +1,9 @@
 //! The identity of the items that records stand for. All idempotency keys of records follow from it.
 //!
-//! A record is identified by the place where it was first stored, which a restore keeps; see [`Lineage`]. Routes, tasks
-//! and delays may store one item twice, so they write its [`ItemId`] into the record, and that takes precedence.
+//! A record is identified by the place where it was first stored, which a restore keeps; see [`Lineage`]. A writer that
+//! may store one item twice writes its [`ItemId`] into the record, and that takes precedence.
 
+pub mod incarnation;
 mod lineage;
 
 use std::fmt;
@@ -39,8 +40,16 @@ impl ItemId {
         Self::from_bytes(*digest.first_chunk().expect("SHA-256 has 32 bytes"))
     }
 
+    /// Computes the id of a `record` that a writer makes of the cause that `parts` describe. The key and the value count
+    /// too, since a cause may have another result after a restore.
+    #[must_use]
+    pub fn derive_with_content(kind: &str, parts: &[&[u8]], record: &Record) -> Self {
+        Self::derive(kind, &[parts, &[&content_checksums(record)]].concat())
+    }
+
     /// Makes the id of a new item.
-    pub(crate) fn random() -> Self {
+    #[must_use]
+    pub fn random() -> Self {
         Self(u128::from(tiebeam_world::random()) << 64 | u128::from(tiebeam_world::random()))
     }
 
@@ -170,6 +179,33 @@ mod tests {
         let before = restored(&topic(40, TopicConfig::default()), 5, 50);
         let config = SettingChanges::new().replace_all(TopicConfig::default()).apply(before.config.clone()).unwrap();
         assert_eq!(topic(50, config).item_id(0, &tea_at(4)), before.item_id(0, &tea_at(4)));
+    }
+
+    #[test]
+    fn noted_incarnation_keeps_the_id_in_a_topic_that_was_created_again() {
+        let deleted = topic(40, TopicConfig::default());
+        let created = topic(50, TopicConfig::default());
+        let mut record = tea_at(15);
+        deleted.note_incarnation(0, &mut record);
+        created.note_incarnation(0, &mut record);
+
+        assert_eq!(record.headers.len(), 1);
+        assert_eq!(record.header("tiebeam-incarnation").unwrap(), "40.7b62f79a");
+        assert_eq!(created.item_id(0, &record), deleted.item_id(0, &tea_at(15)));
+    }
+
+    /// Programs copy headers to other records.
+    #[test]
+    fn noted_incarnation_counts_for_no_other_record() {
+        let mut record = tea_at(15);
+        topic(40, TopicConfig::default()).note_incarnation(0, &mut record);
+        assert_eq!(incarnation::noted("orders", 0, &record), Some(40));
+
+        assert_eq!(incarnation::noted("invoices", 0, &record), None);
+        assert_eq!(incarnation::noted("orders", 1, &record), None);
+        assert_eq!(incarnation::noted("orders", 0, &Record { offset: Offset::ZERO, ..record.clone() }), None);
+        assert_eq!(incarnation::noted("orders", 0, &Record { timestamp_ms: 2_000, ..record.clone() }), None);
+        assert_eq!(incarnation::noted("orders", 0, &record.with_key("bob")), None);
     }
 
     #[test]

@@ -2,7 +2,8 @@
 
 use super::delivery::Delivery;
 use crate::batch::{self, Header, Record};
-use crate::catalog::{PartitionMeta, TopicError};
+use crate::catalog::{PartitionMeta, TopicEntry, TopicError};
+use crate::item::incarnation;
 use crate::{Cursor, Offset, Position, ReadError, ReadOptions, Topics};
 
 /// Names the topic in which the record failed.
@@ -72,6 +73,14 @@ pub(crate) fn original(mut letter: Record) -> (u32, Record) {
     let timestamp_ms = origin_timestamp_ms(&letter).unwrap_or(letter.timestamp_ms);
     letter.headers.truncate(first_added_header(&letter));
     (partition, Record { offset, timestamp_ms, ..letter })
+}
+
+/// Removes the incarnation from a letter that needs none, since `source` still knows it.
+pub(crate) fn remove_known_incarnation(letter: &mut Record, source: &TopicEntry) {
+    if origin_topic(letter) == Some(&source.meta.name) {
+        let Position { partition, offset } = origin(letter);
+        incarnation::remove_if_present(source.incarnation_at(partition, offset), letter);
+    }
 }
 
 /// Completes a letter that was too large with the value and the headers of its record; `None` if that is deleted.

@@ -13,6 +13,7 @@ use crate::batch::{
     BATCH_BYTES_MAX, BATCH_HEADER_BYTES, HEADERS_MAX, LARGE_BATCH_BYTES_MAX, PLAIN_HEADERS_MAX, PushError, Record,
 };
 use crate::catalog::TopicError;
+use crate::item::ItemId;
 use crate::{Position, PublishError, Topics};
 
 /// Pauses between attempts to publish a dead letter.
@@ -20,6 +21,9 @@ const RETRY: Backoff = Backoff { first: Duration::from_millis(200), max: Duratio
 
 /// How long a node may take to name the cluster's version.
 const VERSION_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// Stands for the source of a reader that is no group of a topic in this cluster.
+pub(super) const NO_SOURCE: &str = "*";
 
 /// The dead letters of one reader. Several readers may share a dead-letter topic.
 #[derive(Clone, Debug)]
@@ -29,7 +33,7 @@ pub struct DeadLetters {
     pub(super) name: String,
     /// The value of [`GROUP_HEADER`](super::GROUP_HEADER).
     pub(super) reader: String,
-    /// The topic after which the offsets of a redrive are named, or `*`.
+    /// The topic after which the offsets of a redrive are named, or [`NO_SOURCE`].
     pub(super) source: String,
     origins: Origins,
 }
@@ -50,7 +54,7 @@ impl Topics {
             topics: self.clone(),
             name: name.to_owned(),
             reader: reader.to_owned(),
-            source: "*".to_owned(),
+            source: NO_SOURCE.to_owned(),
             origins: Origins::AllExcept(Vec::new()),
         }
     }
@@ -122,7 +126,11 @@ impl DeadLetters {
         let version = self.topics.cluster_version(VERSION_TIMEOUT).await;
         let version = version.map_err(|reason| TopicError::Unavailable(reason.into()))?;
         let headers_max = if version >= ClusterVersion::V3 { HEADERS_MAX } else { PLAIN_HEADERS_MAX };
-        let mut letter = dead_letter::letter(origin, &self.reader, failed, error, headers_max);
+        let mut failed = failed.clone();
+        if version >= ClusterVersion::V5 {
+            self.keep_identity(origin, &mut failed).await?;
+        }
+        let mut letter = dead_letter::letter(origin, &self.reader, &failed, error, headers_max);
 
         let mut is_shortened = false;
         loop {
@@ -143,6 +151,20 @@ impl DeadLetters {
                 result => return result,
             }
         }
+    }
+
+    /// Lets a record that was read from `origin` keep its idempotency keys if that topic is deleted before the redrive.
+    async fn keep_identity(&self, origin: &str, failed: &mut Delivery) -> Result<(), TopicError> {
+        if self.source == NO_SOURCE || ItemId::carried_by(failed).is_some() {
+            return Ok(());
+        }
+
+        match self.topics.entry(origin).await {
+            Ok(entry) => entry.note_incarnation(failed.partition, &mut failed.record),
+            Err(TopicError::NotFound(_)) => tracing::debug!(topic = origin, "source of a dead letter is deleted"),
+            Err(error) => return Err(error),
+        }
+        Ok(())
     }
 
     /// Lets the topic take a batch of `bytes`. Returns false if the cluster's version allows no other limit.

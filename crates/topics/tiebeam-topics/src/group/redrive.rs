@@ -17,7 +17,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 
 use super::dead_letter::{self, VALUE_OMITTED_HEADER, dead_letter_topic};
-use super::letters::DeadLetters;
+use super::letters::{DeadLetters, NO_SOURCE};
 use crate::batch::Record;
 use crate::catalog::{PartitionMeta, TopicError, TopicMeta};
 use crate::partition::{Command, Extent};
@@ -272,6 +272,13 @@ impl DeadLetters {
         end: Offset,
     ) -> Result<(Vec<Record>, Offset), ReadError> {
         records.retain(|letter| letter.offset < end && self.contains(letter));
+        // Without an answer, the letters keep a header that does no harm.
+        if self.source != NO_SOURCE
+            && let Ok(source) = self.topics.entry(&self.source).await
+        {
+            records.iter_mut().for_each(|letter| dead_letter::remove_known_incarnation(letter, &source));
+        }
+
         let Some(at) = records.iter().position(|letter| letter.header(VALUE_OMITTED_HEADER).is_some()) else {
             return Ok((records, end));
         };

@@ -23,6 +23,7 @@ use crate::Offset;
 use crate::catalog::TopicError;
 use crate::fetch::leader_request::{self, LeaderRequest, Leased, TakeAnswer, TakeRequest};
 use crate::fetch::record_cache::bytes_of;
+use crate::group::dead_letter;
 use crate::partition::{Change, JOBS_MAX, Lease, QueueReply, Settlement, Taken};
 
 /// The size of records at which a take is complete. Further jobs stay in the queue.
@@ -269,8 +270,11 @@ impl Queue {
                 None => self.read_or_skip(source, offset).await,
             };
             match found {
-                Ok(Found::Record(record)) => {
+                Ok(Found::Record(mut record)) => {
                     bytes += bytes_of(&record);
+                    if source.has_letters() {
+                        dead_letter::remove_known_incarnation(&mut record, &topic);
+                    }
                     let (partition, record) = source.original(record);
                     if deliveries == 1 && !source.has_letters() {
                         counters.latency.record(record.timestamp_ms, now_ms);
