@@ -6,6 +6,7 @@
 //! written, so it is repeated between the same two records.
 
 mod checkpoint;
+mod identity;
 mod letters;
 mod operators;
 mod output;

@@ -10,7 +10,7 @@ use tiebeam_node::topics::batch::Record;
 use tiebeam_node::topics::consumer::{ConsumerSpec, Processor, TopicPartition};
 use tiebeam_node::topics::group::{ConsumeOptions, Delivery};
 use tiebeam_node::topics::settings::SettingChanges;
-use tiebeam_node::topics::{Offset, Topics};
+use tiebeam_node::topics::{Cursor, Offset, ReadOptions, Start, Topics};
 use tiebeam_pipeline::flow::Window;
 use tiebeam_pipeline::{Dispatcher, Flow, Pipeline, Subscription, source};
 
@@ -117,6 +117,56 @@ async fn record_at_an_offset_that_a_recovery_has_lost_gets_its_result_once() {
     node.stop().await;
 }
 
+/// Returns the idempotency keys of the invoices, each as the position of the first invoice that has it.
+async fn invoice_keys(topics: &Topics) -> Vec<usize> {
+    let cursor = topics.cursor("invoices", Start::Beginning, None).await.unwrap();
+    let mut keys = Vec::new();
+    for (partition, record) in topics.read("invoices", &cursor, &ReadOptions::default()).await.unwrap().records {
+        keys.push(topics.idempotency_key("invoices", partition, &record).await.unwrap());
+    }
+    keys.iter().map(|key| keys.iter().position(|first| first == key).unwrap()).collect()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn result_that_a_recovery_repeats_has_its_key_and_equal_results_of_other_causes_have_their_own() {
+    let node = start(&["kept"]).await;
+    let source = TopicPartition { topic: "orders".into(), partition: 0 };
+    let twice = TopicFlow::read("orders", "billing").flat_map(|_| [Record::new("fee"), Record::new("fee")]);
+    let twice = twice.write_to(node.handle(), "invoices");
+
+    for (epoch, order) in (0..).zip(["kept", "kept", "new"]) {
+        (twice.processor)(&source).process(&source, &[Record::new(order)]).await.unwrap();
+        node.handle().kv().begin_epoch(EpochCause::Recovery, epoch).await.unwrap();
+    }
+    assert_eq!(invoice_keys(node.handle().topics()).await, [0, 1, 0, 1, 4, 5]);
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn window_that_the_same_pause_closes_again_has_its_key() {
+    let node = start(&["a", "b"]).await;
+    let topics = node.handle().topics();
+    let orders = topics.find("orders").await.unwrap().partitions.remove(0);
+    let source = TopicPartition { topic: "orders".into(), partition: 0 };
+    let window = Window::fixed(Duration::from_hours(1)).close_after_idle(Duration::from_secs(1));
+    let counts = TopicFlow::read("orders", "billing").map(drop).window(window, |()| 0, |()| ()).count();
+    let counts = counts.map(|window| Record::new(window.value.to_string())).write_to(node.handle(), "invoices");
+
+    for (epoch, next) in (0..).zip([1, 1, 2]) {
+        topics
+            .commit_offset(&orders, "billing", None, Offset::ZERO.advance(next), Duration::from_secs(30))
+            .await
+            .unwrap();
+        let mut attempt = (counts.processor)(&source);
+        attempt.process(&source, &[Record::new("a")]).await.unwrap();
+        attempt.idle(&source).await.unwrap();
+        node.handle().kv().begin_epoch(EpochCause::Recovery, epoch).await.unwrap();
+    }
+    assert_eq!(values(topics, "invoices").await, ["1"; 3]);
+    assert_eq!(invoice_keys(topics).await, [0, 0, 2]);
+    node.stop().await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn record_that_causes_a_panic_is_a_dead_letter_that_corrected_code_processes() {
     static IS_CORRECTED: AtomicBool = AtomicBool::new(false);
@@ -218,5 +268,23 @@ async fn stage_waits_while_its_topic_is_full() {
     topics.update("full").settings(limit(1 << 30)).await.unwrap();
     tiebeam_world::timeout(Duration::from_secs(60), pipeline.wait()).await.expect("the stage continues").unwrap();
     assert_eq!(values(topics, "full").await.iter().filter(|value| *value == "waited").count(), 1);
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn dead_letter_keeps_its_idempotency_key_in_a_topic_that_was_created_again() {
+    let node = start(&["a"]).await;
+    let topics = node.handle().topics();
+    let record = topics.read("orders", &Cursor([(0, Offset::ZERO)].into()), &ReadOptions::default()).await;
+    let (partition, record) = record.unwrap().records.remove(0);
+    let key = topics.idempotency_key("orders", partition, &record).await.unwrap();
+    let letters = topics.dead_letters(LETTERS, "billing").of_source("orders");
+    letters.publish("orders", &Delivery { record, partition, attempt: 1 }, "no").await;
+
+    topics.delete("orders").await.unwrap();
+    topics.create("orders", 1).await.unwrap();
+    letters.redrive().await.unwrap();
+    let letter = letters.requested().await.unwrap().unwrap().letters.remove(0);
+    assert_eq!(topics.idempotency_key("orders", letter.partition, &letter.record).await.unwrap(), key);
     node.stop().await;
 }

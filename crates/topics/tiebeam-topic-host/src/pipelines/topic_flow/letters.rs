@@ -9,6 +9,7 @@ use tiebeam_topics::consumer::ProcessError;
 use tiebeam_topics::group::{DeadLetters, Delivery, Letter, REDRIVE_POLL_INTERVAL, dead_letter_topic};
 use tiebeam_world::error_chain;
 
+use super::identity::Causes;
 use super::operators::{CreateOperator, Input, try_apply};
 use crate::flow_metrics::FlowCounters;
 use crate::node_topics::NodeTopics;
@@ -26,6 +27,7 @@ const RESULT_HEADERS_MAX: usize = HEADERS_MAX as usize - 16;
 pub(super) struct FlowLetters {
     topics: Topics,
     source: Arc<str>,
+    flow: Arc<str>,
     letters: DeadLetters,
     counters: Arc<FlowCounters>,
 }
@@ -34,7 +36,7 @@ impl FlowLetters {
     pub(super) fn new(node: &NodeTopics, source: &Arc<str>, flow: &str) -> Self {
         let topics = node.topics().clone();
         let letters = topics.dead_letters(&dead_letter_topic(source, flow), flow).of_source(source);
-        Self { topics, source: Arc::clone(source), letters, counters: node.flows.of(flow) }
+        Self { topics, source: Arc::clone(source), flow: flow.into(), letters, counters: node.flows.of(flow) }
     }
 
     /// Stores a `result` of a partition of the source, which the topic `target` has refused.
@@ -69,6 +71,7 @@ impl FlowLetters {
     ) -> Result<(), ProcessError> {
         // After an error, the next poll asks again.
         while let Ok(Some(page)) = self.letters.requested().await {
+            let causes = Causes::find(&self.topics, &self.flow, &self.source).await?;
             for Letter { partition, record, .. } in &page.letters {
                 let mut record = record.clone();
                 if let Some(named) = record.headers.pop_if(|header| header.key == TARGET_HEADER) {
@@ -79,7 +82,10 @@ impl FlowLetters {
 
                 match results_of(create, &record) {
                     Ok(results) => {
-                        for result in results {
+                        for (number, mut result) in (0..).zip(results) {
+                            if let Some(causes) = &causes {
+                                causes.identify(causes.of_record(*partition, &record), number, &mut result);
+                            }
                             self.send_result(*partition, target, result).await;
                         }
                     }

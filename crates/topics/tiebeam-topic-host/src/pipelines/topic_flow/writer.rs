@@ -7,14 +7,15 @@ use std::time::Duration;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use tiebeam_log::Group;
-use tiebeam_topics::Offset;
 use tiebeam_topics::batch::Record;
 use tiebeam_topics::consumer::{ProcessError, Processor, TopicPartition};
 use tiebeam_topics::partition::{Partition, STATE_BYTES_MAX};
+use tiebeam_topics::{Offset, Topics};
 use tiebeam_wire::{ClusterVersion, GroupId, codec};
 use tiebeam_world::TaskGuard;
 
 use super::checkpoint::{Cause, ResultId};
+use super::identity::Causes;
 use super::letters::FlowLetters;
 use super::operators::{BoxOperator, CreateOperator, Input, Operator, Panicked, try_apply};
 use super::output::{Contents, Output, Written};
@@ -74,6 +75,42 @@ struct Results {
 struct Committed {
     written: Written,
     states: Vec<Vec<u8>>,
+}
+
+impl Results {
+    /// Gives ids to the results of `records`. Both are in the order of their offsets.
+    async fn identify(
+        &mut self,
+        topics: &Topics,
+        flow: &str,
+        source: &TopicPartition,
+        records: &[Record],
+    ) -> Result<(), ProcessError> {
+        if self.by_topic.is_empty() {
+            return Ok(());
+        }
+        let Some(causes) = Causes::find(topics, flow, &source.topic).await? else {
+            return Ok(());
+        };
+
+        for results in self.by_topic.values_mut() {
+            let mut records = records.iter();
+            for of_one_cause in results.chunk_by_mut(|(one, _), (next, _)| one.offset == next.offset) {
+                let ResultId { offset, cause, .. } = of_one_cause[0].0;
+                let cause = match cause {
+                    Cause::Idle => causes.of_pause(source.partition, offset).await?,
+                    Cause::Record => {
+                        let record = records.find(|record| record.offset == offset);
+                        causes.of_record(source.partition, record.expect("each result has its record's offset"))
+                    }
+                };
+                for (id, result) in of_one_cause {
+                    causes.identify(cause, id.number, result);
+                }
+            }
+        }
+        Ok(())
+    }
 }
 
 impl Naming {
@@ -237,6 +274,8 @@ impl Processor for ExactlyOnce {
             }
         }
 
+        results.identify(self.node.topics(), &self.plan.name, partition, records).await?;
+
         if !failed.is_empty() {
             // Opens the topics, so that the attempts that fail for a missing one don't repeat the letters.
             let by_topic = results.by_topic.keys().map(|topic| (Arc::clone(topic), Vec::new())).collect();
@@ -272,6 +311,7 @@ impl Processor for ExactlyOnce {
         let first = ResultId { offset: self.committed_offset(partition)?, cause: Cause::Idle, number: 0 };
         let mut results = Results::default();
         self.apply(Input::Idle, first, now_ms, &mut results)?;
+        results.identify(self.node.topics(), &self.plan.name, partition, &[]).await?;
         // New partitions of the outputs aren't used yet: this state isn't committed if a record has come meanwhile.
         self.write_results(partition, results).await?;
         self.save()
