@@ -16,6 +16,7 @@ from harness.waiting import PATIENCE_S, follow
 
 PARTITIONS = 3
 SOURCE_HEADER = "tiebeam-source"
+ITEM_HEADER = "tiebeam-item"
 BURST, PAUSE_S = 30, 0.1
 # How long a copy must stay unchanged at the end. A record that goes round in a loop comes back sooner.
 QUIET_S = 3
@@ -111,7 +112,7 @@ class Copy:
     def read(self) -> int:
         """Returns how many different records have arrived."""
         for message in take(self.reader):
-            headers = message.headers()
+            headers = [header for header in message.headers() if header[0] != ITEM_HEADER]
             own, added = ([header for header in headers if (header[0] == SOURCE_HEADER) == is_added] for is_added in (False, True))
             found = Record(message.partition(), message.timestamp()[1], message.key(), message.value(), own)
             writer, number = id_of(message)

@@ -9,8 +9,7 @@ use futures::future::BoxFuture;
 use lapin::ExchangeKind;
 use lapin::options::ExchangeDeclareOptions;
 use lapin::types::FieldTable;
-use tiebeam_bridge::{BridgeContext, BridgeError, Origin, Outbound, Rejection, Sink};
-use tiebeam_topics::item::ItemId;
+use tiebeam_bridge::{BridgeContext, BridgeError, Outbound, Rejection, Sink};
 use tiebeam_world::lock;
 
 use crate::broker::Broker;
@@ -19,6 +18,7 @@ use crate::loops::{self, ExchangePlaces, VIA, Via};
 use crate::message::{
     self, DELIVERY_MODE, EXCHANGE, EncodeError, MESSAGE_ID, Message, ROUTING_KEY, Route, USER_ID, short_string,
 };
+use crate::message_ids::{MessageIds, Naming};
 use crate::publisher::{OnlyQueue, Publisher};
 use crate::refusals::FullQueue;
 
@@ -60,6 +60,8 @@ pub struct RabbitSink {
     publisher: tokio::sync::Mutex<Publisher>,
     /// The context and the place of a declared bridge.
     bridge: Option<(BridgeContext, String)>,
+    /// Only a declared bridge gives ids to messages.
+    ids: Option<MessageIds>,
 }
 
 impl Destination {
@@ -108,7 +110,9 @@ impl Destination {
     /// Connects for a bridge that reads `topic`.
     pub(crate) async fn open_for(&self, context: &BridgeContext, topic: &str) -> Result<RabbitSink, BridgeError> {
         let sink = self.open_as(&format!("tiebeam bridge {}", context.name)).await?;
-        Ok(RabbitSink { bridge: Some((context.clone(), loops::register(context, topic).await?)), ..sink })
+        let ids = MessageIds::open(context, topic).await?;
+        let place = loops::register(context, topic).await?;
+        Ok(RabbitSink { bridge: Some((context.clone(), place)), ids: Some(ids), ..sink })
     }
 
     async fn open_as(&self, name: &str) -> Result<RabbitSink, BridgeError> {
@@ -139,7 +143,13 @@ impl Destination {
         let queue = self.routing_key.clone().filter(|_| self.exchange.is_empty());
         let queue = queue.map(|name| OnlyQueue { name, full: Arc::clone(&self.full) });
         let publisher = Publisher::new(exchange, queue).into();
-        Ok(RabbitSink { destination: self.clone(), connection: Arc::new(connection), publisher, bridge: None })
+        Ok(RabbitSink {
+            destination: self.clone(),
+            connection: Arc::new(connection),
+            publisher,
+            bridge: None,
+            ids: None,
+        })
     }
 
     fn alarm(&self) -> BridgeError {
@@ -149,7 +159,12 @@ impl Destination {
 
 impl RabbitSink {
     /// Returns `None` for a record that has come from the same exchange with the same routing key.
-    fn message(&self, outbound: &Outbound, places: &mut ExchangePlaces) -> Result<Option<Message>, EncodeError> {
+    fn message(
+        &self,
+        outbound: &Outbound,
+        naming: Option<&Naming<'_>>,
+        places: &mut ExchangePlaces,
+    ) -> Result<Option<Message>, EncodeError> {
         let Outbound { origin, record } = outbound;
         let Destination { exchange, routing_key, impersonates, .. } = &self.destination;
         let own_key = record.header(ROUTING_KEY).or(record.key.as_ref()).map(Bytes::as_ref);
@@ -163,11 +178,8 @@ impl RabbitSink {
                 context.progress.skipped(1);
                 return Ok(None);
             }
-            if let (None, Some(Origin { incarnation, partition, .. })) = (record.header(MESSAGE_ID), origin) {
-                let id = id.insert(match ItemId::carried_by(record) {
-                    Some(item) => format!("{:x}-{item}", context.id),
-                    None => format!("{:x}-{incarnation}-{partition}-{}", context.id, record.offset),
-                });
+            if let (None, Some(origin), Some(naming)) = (record.header(MESSAGE_ID), origin, naming) {
+                let id = id.insert(naming.id_of(origin, record));
                 passed = passed.with_id(record, id);
             }
             via = Some(passed.header_after(place));
@@ -195,11 +207,16 @@ impl RabbitSink {
     }
 
     async fn write_all(&self, records: &[Outbound]) -> Result<Vec<Rejection>, BridgeError> {
+        let naming = match &self.ids {
+            Some(ids) => Some(ids.naming().await?),
+            None => None,
+        };
+
         let mut messages = VecDeque::with_capacity(records.len());
         let mut rejections = Vec::new();
         let mut places = ExchangePlaces::new(self.destination.broker.to_string());
         for (index, record) in records.iter().enumerate() {
-            match self.message(record, &mut places) {
+            match self.message(record, naming.as_ref(), &mut places) {
                 Ok(message) => messages.extend(message.map(|message| (index, message))),
                 Err(error) => rejections.push(Rejection { index, reason: error.to_string() }),
             }

@@ -10,6 +10,7 @@ use lapin::options::BasicAckOptions;
 use lapin::{Channel, Consumer};
 use tiebeam_bridge::{BridgeContext, BridgeError};
 use tiebeam_topics::batch::{LARGE_BATCH_BYTES_MAX, Record};
+use tiebeam_topics::item::ItemId;
 use tiebeam_topics::partition_of;
 use tiebeam_topics::producer::{Producer, ProducerConfig, Receipt, SendError};
 use tiebeam_world::error_chain;
@@ -174,6 +175,7 @@ impl Run<'_> {
                 self.context.progress.skipped(1);
             } else {
                 loops::add_place(&mut record, place);
+                self.identify(&window, &mut record).await?;
                 receipt = self.send(record.with_header(BRIDGE, self.context.name.clone())).await?;
             }
 
@@ -186,6 +188,17 @@ impl Run<'_> {
             }
             // An error means that the run is ending.
             let _ = pending.send((tag, receipt));
+        }
+        Ok(())
+    }
+
+    /// Writes the id of its item into the record of a message that has an identity, unless it has brought one along.
+    async fn identify(&self, window: &Window, record: &mut Record) -> Result<(), BridgeError> {
+        let Some(item) = window.item_id(self.context.id, record) else { return Ok(()) };
+        let has_item_ids = self.context.topics.has_item_ids().await;
+        let has_item_ids = has_item_ids.map_err(|error| BridgeError::new("cluster's version is unknown", &error))?;
+        if has_item_ids && ItemId::carried_by(record).is_none() {
+            item.attach(record);
         }
         Ok(())
     }

@@ -27,6 +27,7 @@ mod import;
 mod letters;
 mod loops;
 mod message;
+mod message_ids;
 mod publisher;
 mod refusals;
 mod relay;

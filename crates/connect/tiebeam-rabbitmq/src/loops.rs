@@ -73,6 +73,12 @@ pub(crate) async fn register(context: &BridgeContext, topic: &str) -> Result<Str
     Ok(format!("{}/{:x}", context.name, context.id))
 }
 
+/// Returns whether an earlier run of an outbound bridge has called [`register`].
+pub(crate) async fn is_registered(context: &BridgeContext) -> Result<bool, BridgeError> {
+    let stored = context.kv.get(&topic_key(context)).await;
+    Ok(stored.map_err(|error| BridgeError::new("the bridge's topic can't be read", &error))?.is_some())
+}
+
 /// The places through which a record has passed with its present value and id.
 pub(crate) struct Via<'a> {
     /// Oldest first.

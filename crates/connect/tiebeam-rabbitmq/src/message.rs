@@ -22,7 +22,7 @@ pub(crate) const DELIVERY_MODE: &str = "amqp-delivery-mode";
 /// The inbound bridge that has written the record.
 pub(crate) const BRIDGE: &str = "amqp-bridge";
 const PRIORITY: &str = "amqp-priority";
-const TIMESTAMP: &str = "amqp-timestamp";
+pub(crate) const TIMESTAMP: &str = "amqp-timestamp";
 /// A JSON object with the types of the headers that are not strings.
 const TYPES: &str = "amqp-types";
 

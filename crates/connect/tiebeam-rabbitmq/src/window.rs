@@ -12,9 +12,10 @@ use tiebeam_topics::Offset;
 use tiebeam_topics::batch::{Record, RecordBatch};
 use tiebeam_topics::catalog::{PartitionMeta, TopicMeta};
 use tiebeam_topics::fetch::FetchFailed;
+use tiebeam_topics::item::ItemId;
 use tiebeam_topics::partition::Isolation;
 
-use crate::message::{BRIDGE, MESSAGE_ID, ROUTING_KEY};
+use crate::message::{BRIDGE, MESSAGE_ID, ROUTING_KEY, TIMESTAMP};
 
 /// How much of a topic is read at most to recover the window. A duplicate of an older message is stored again.
 const RECOVERY_BYTES_MAX: usize = 1 << 30;
@@ -96,6 +97,21 @@ impl Window {
             "recovered the window of duplicates"
         );
         Ok(Self { size, recovered, ..Self::default() })
+    }
+
+    /// Returns the id under which `bridge` stores a message, also when a restore has made it forget the first delivery.
+    ///
+    /// An id counts for ever, unlike the window, and a publisher may later use a message id and a body for new work. So
+    /// the message needs a timestamp too. Without a window, equal messages are meant to be different items.
+    pub(crate) fn item_id(&self, bridge: u64, record: &Record) -> Option<ItemId> {
+        if self.size == 0 {
+            return None;
+        }
+
+        let id = record.header(MESSAGE_ID).filter(|id| !id.is_empty())?;
+        let timestamp = record.header(TIMESTAMP).filter(|seconds| *seconds != "0")?;
+        let body = record.value.as_ref()?;
+        Some(ItemId::derive("amqp", &[&bridge.to_be_bytes(), id, timestamp, record.header(ROUTING_KEY)?, body]))
     }
 
     pub(crate) fn contains(&self, identity: u128) -> bool {
@@ -183,5 +199,27 @@ mod tests {
         let mut off = Window::default();
         off.insert(1);
         assert!(!off.contains(1));
+    }
+
+    fn message(id: &'static str, seconds: &'static str, body: &'static str) -> Record {
+        Record::new(body).with_header(ROUTING_KEY, "to.a").with_header(MESSAGE_ID, id).with_header(TIMESTAMP, seconds)
+    }
+
+    #[test]
+    fn only_messages_with_the_same_id_and_timestamp_and_body_are_one_item() {
+        let window = Window { size: 2, ..Window::default() };
+        let item = |record: Record| window.item_id(7, &record);
+        let first = item(message("1", "1000", "tea")).unwrap();
+        assert_eq!(item(message("1", "1000", "tea").with_header("x-delivery-count", "1")), Some(first));
+
+        for other in [message("2", "1000", "tea"), message("1", "1001", "tea"), message("1", "1000", "milk")] {
+            assert_ne!(item(other).unwrap(), first);
+        }
+        assert_ne!(window.item_id(8, &message("1", "1000", "tea")).unwrap(), first);
+
+        assert_eq!(item(message("", "1000", "tea")), None);
+        assert_eq!(item(message("1", "0", "tea")), None);
+        assert_eq!(item(Record::new("tea").with_header(ROUTING_KEY, "to.a").with_header(MESSAGE_ID, "1")), None);
+        assert_eq!(Window::default().item_id(7, &message("1", "1000", "tea")), None);
     }
 }

@@ -9,6 +9,7 @@ use tiebeam_bridge::BridgeError;
 use tiebeam_topics::Offset;
 use tiebeam_topics::batch::Record;
 use tiebeam_topics::catalog::PartitionMeta;
+use tiebeam_topics::item::ItemId;
 use tiebeam_wire::Instant;
 use tokio::sync::{mpsc, watch};
 
@@ -173,8 +174,9 @@ impl Copier {
         }
 
         let count = records.len();
-        records.retain_mut(|record| self.prepare(record, &mut reading.echo));
+        records.retain(|record| self.is_new(record, &mut reading.echo));
         let skipped = count - records.len();
+        self.add_headers(&mut records).await?;
         self.store(records).await?;
         self.run.context.progress.skipped(skipped as u64);
 
@@ -184,8 +186,8 @@ impl Copier {
         Ok(ControlFlow::Continue(()))
     }
 
-    /// Gives a record its header. Returns false if it was copied from the local topic.
-    fn prepare(&self, record: &mut Record, echo: &mut Option<Echo>) -> bool {
+    /// Returns false if a record was copied from the local topic.
+    fn is_new(&self, record: &Record, echo: &mut Option<Echo>) -> bool {
         let source = record.offset;
         let timestamp_ms = record.timestamp_ms;
         if let Some(local) = Provenance::within(record, &self.run.context.cluster, &self.appender.topic) {
@@ -194,8 +196,26 @@ impl Copier {
             }
             return false;
         }
-        record.headers.push(self.provenance(source).to_header());
         true
+    }
+
+    /// Says in each record where it comes from, and which item it is. A restore makes the bridge copy records again.
+    async fn add_headers(&self, records: &mut [Record]) -> Result<(), BridgeError> {
+        let context = &self.run.context;
+        let has_item_ids = context.topics.has_item_ids().await;
+        let has_item_ids = has_item_ids.map_err(|error| BridgeError::new("cluster's version is unknown", &error))?;
+
+        for record in records {
+            let source = self.provenance(record.offset).to_header();
+            if has_item_ids && ItemId::carried_by(record).is_none() {
+                // The source may use an offset again before the bridge notices that and begins a generation.
+                let position = source.value.as_deref().unwrap_or_default();
+                let parts = [&context.id.to_be_bytes(), position, &record.timestamp_ms.to_be_bytes()];
+                ItemId::derive_with_content("kafka", &parts, record).attach(record);
+            }
+            record.headers.push(source);
+        }
+        Ok(())
     }
 
     fn provenance(&self, offset: Offset) -> Provenance<'_> {

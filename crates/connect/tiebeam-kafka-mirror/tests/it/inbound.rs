@@ -2,6 +2,7 @@ use serde_json::json;
 use tiebeam_bridge::Direction::Inbound;
 use tiebeam_topics::Offset;
 use tiebeam_topics::batch::Record;
+use tiebeam_topics::item::ItemId;
 
 use crate::local::{Node, PATIENCE, Running, WAIT, numbered};
 use crate::remote::{Remote, take_sources, unusual_records};
@@ -24,6 +25,10 @@ async fn records_keep_all_their_fields_and_new_topics_are_noticed() {
     WAIT.until("records arrive", async || bridge.progress.counts().copied == 4).await;
     let mut copies = node.records("orders", 2).await;
     assert_eq!(take_sources(&mut copies), numbered(&format!("{}/orders/2/", remote.cluster()), 0..4));
+    for copy in &mut copies {
+        assert!(ItemId::carried_by(copy).is_some());
+        copy.headers.pop();
+    }
     assert_eq!(copies, unusual_records());
 
     remote.mock.create_topic("other", 1, 1).unwrap();
@@ -68,6 +73,28 @@ async fn killed_run_repeats_no_copy_that_was_deleted_meanwhile() {
 
     let _bridge = mirror(&node, &remote);
     assert_eq!(node.values_up_to("orders", "c").await, ["c"]);
+}
+
+/// The deletion stands for a restore from a backup that lacks the copies.
+#[tokio::test(flavor = "multi_thread")]
+async fn record_that_is_copied_again_keeps_its_idempotency_key() {
+    let node = Node::start().await;
+    let remote = Remote::start(1);
+    let equal = Record { timestamp_ms: 5, ..Record::new("tea") };
+    remote.send("orders", 0, &[equal.clone(), equal, Record::new("last")]);
+
+    let mut keys = Vec::new();
+    for _ in 0..2 {
+        let bridge = mirror(&node, &remote);
+        node.values_up_to("orders", "last").await;
+        bridge.stop().await;
+        for record in node.records("orders", 0).await {
+            keys.push(node.topics.idempotency_key("orders", 0, &record).await.unwrap());
+        }
+        node.topics.delete("orders").await.unwrap();
+    }
+    assert_eq!(keys[..3], keys[3..]);
+    assert_ne!(keys[0], keys[1]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -34,6 +34,31 @@ async fn duplicate_has_the_same_id_and_routing_key_and_body() {
     assert_eq!((node.read(TOPIC).await.len(), rabbit.depth("twice").await), (5, 0));
 }
 
+/// The deletion stands for a restore from a backup that lacks the records.
+#[tokio::test]
+async fn message_that_is_stored_again_keeps_its_key_if_it_has_an_id_and_a_timestamp() {
+    skip_without_broker!();
+    let node = Node::start(1).await;
+    let rabbit = Rabbit::connect().await;
+    rabbit.declare("restored", table([])).await;
+
+    let mut keys = Vec::new();
+    for _ in 0..2 {
+        rabbit.publish("restored", "to.a", with_id(1).with_timestamp(1_000), b"tea").await;
+        rabbit.publish("restored", "to.a", with_id(2), b"tea").await;
+        let mut run = node.run(Inbound, settings(json!({"queue": "restored"}))).await;
+        assert_eq!(run.handled(2).await, [2, 0, 0]);
+        run.stop().await;
+
+        for record in node.read(TOPIC).await {
+            keys.push(node.topics.idempotency_key(TOPIC, 0, &record).await.unwrap());
+        }
+        node.topics.delete(TOPIC).await.unwrap();
+        node.topics.create(TOPIC, 1).await.unwrap();
+    }
+    assert_eq!([keys[0] == keys[2], keys[1] == keys[3]], [true, false]);
+}
+
 #[tokio::test]
 async fn next_run_recovers_the_window_from_all_partitions_behind_the_records_of_others() {
     skip_without_broker!();

@@ -22,7 +22,7 @@ use tiebeam_topics::partition::Partition;
 use tiebeam_topics::settings::SettingChanges;
 use tiebeam_topics::{Offset, ReadOptions, Start, Topics};
 use tiebeam_wait::Wait;
-use tiebeam_wire::{GroupId, NodeId};
+use tiebeam_wire::{ClusterVersion, GroupId, NodeId};
 use tiebeam_world::{Task, lock};
 use tokio::sync::watch;
 
@@ -90,6 +90,10 @@ impl Node {
     /// Separates the node with the partitions from all others.
     pub(crate) fn cut_off(&self) {
         self.cluster.mesh.cut_off(NodeId(1));
+    }
+
+    pub(crate) fn set_cluster_version(&self, version: ClusterVersion) {
+        self.cluster.mesh.set_cluster_version(version);
     }
 
     pub(crate) fn heal(&self) {
@@ -218,8 +222,9 @@ impl TopicAdmin for Host {
         Box::pin(self.grow(topic, count))
     }
 
-    fn delete<'a>(&'a self, _: &'a str) -> BoxFuture<'a, Result<(), TopicError>> {
-        unreachable!()
+    fn delete<'a>(&'a self, topic: &'a str) -> BoxFuture<'a, Result<(), TopicError>> {
+        lock(&self.topics).remove(topic);
+        Box::pin(std::future::ready(Ok(())))
     }
 }
 

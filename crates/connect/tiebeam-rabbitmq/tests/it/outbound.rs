@@ -6,8 +6,9 @@ use tiebeam_bridge::Direction::Outbound;
 use tiebeam_bridge::Sink;
 use tiebeam_rabbitmq::Destination;
 use tiebeam_topics::batch::Record;
+use tiebeam_wire::ClusterVersion;
 
-use crate::node::{Node, text};
+use crate::node::{Node, TOPIC, text};
 use crate::rabbit::{Rabbit, address, broker, control, settings, string, table, within_a_minute};
 
 /// Returns the index and the reason of each rejection.
@@ -42,6 +43,35 @@ async fn record_becomes_a_persistent_message_with_a_stable_id() {
     let headers = properties[0].headers().as_ref().unwrap().inner();
     assert_eq!(headers["tag"], AMQPValue::FieldArray(vec![string("x"), string("y")].into()));
     assert_eq!((&headers["tiebeam-key"], &headers["tiebeam-user-id"]), (&string("k"), &string("ada")));
+}
+
+#[tokio::test]
+async fn message_ids_name_items_from_cluster_version_5_on_and_earlier_ones_stay() {
+    skip_without_broker!();
+    let node = Node::start(1).await;
+    let rabbit = Rabbit::connect().await;
+    rabbit.declare("upgraded", table([])).await;
+
+    node.set_cluster_version(ClusterVersion::V4);
+    node.publish([Record::new("before")]).await;
+    for version in [ClusterVersion::V4, ClusterVersion::V5] {
+        node.set_cluster_version(version);
+        let mut run = node.run(Outbound, settings(json!({"queue": "upgraded"}))).await;
+        run.handled(1).await;
+        if version == ClusterVersion::V5 {
+            node.publish([Record::new("after")]).await;
+            run.handled(2).await;
+        }
+        run.stop().await;
+        node.rewind("out").await;
+    }
+
+    let messages = rabbit.take_all("upgraded").await;
+    let ids: Vec<_> = messages.iter().map(|message| message.properties.message_id().clone().unwrap()).collect();
+    let [before, repeated, after] = &ids[..] else { panic!("{ids:?}") };
+    assert_eq!(repeated, before);
+    let item = node.topics.idempotency_key(TOPIC, 0, &node.read(TOPIC).await[1]).await.unwrap();
+    assert_eq!(after.as_str().split_once('-').unwrap().1, item);
 }
 
 #[tokio::test]

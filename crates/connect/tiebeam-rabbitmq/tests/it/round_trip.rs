@@ -96,9 +96,10 @@ async fn properties_and_typed_headers_are_readable_in_the_topic_and_return_uncha
 
     let [record] = &node.read(TOPIC).await[..] else { panic!() };
     assert_eq!((text(record.key.as_ref()), text(record.value.as_ref())), ("to.eu", "body"));
-    let lines = record.headers.iter().filter(|of| !["amqp-types", "tiebeam-via"].contains(&&*of.key)).map(|of| {
-        of.value.as_ref().map_or_else(|| of.key.clone(), |value| format!("{}={}", of.key, text(Some(value))))
-    });
+    let lines =
+        record.headers.iter().filter(|of| !["amqp-types", "tiebeam-via", "tiebeam-item"].contains(&&*of.key)).map(
+            |of| of.value.as_ref().map_or_else(|| of.key.clone(), |value| format!("{}={}", of.key, text(Some(value)))),
+        );
     assert_eq!(lines.collect::<Vec<_>>().join("\n"), HEADERS);
     let types = json!({
         "amqp-header-amqp-type": "i8", "b": "bool", "bytes": "bytes", "f64": "f64", "i16": "i16", "i32": "i32",
@@ -111,6 +112,7 @@ async fn properties_and_typed_headers_are_readable_in_the_topic_and_return_uncha
     assert_eq!((message.routing_key.as_str(), &message.data[..]), ("to.eu", &b"body"[..]));
     let mut headers = message.properties.headers().clone().unwrap().inner().clone();
     assert!(headers.remove("tiebeam-via").is_some());
+    assert!(headers.remove("tiebeam-item").is_some());
     assert_eq!(message.properties.clone().with_headers(headers.into()), all_properties());
 }
 
