@@ -3,6 +3,8 @@
 mod attempts;
 mod cleaning;
 mod queries;
+#[cfg(test)]
+mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -13,7 +15,7 @@ use tiebeam_wire::codec;
 pub(crate) use self::attempts::{Cause, Failure};
 pub(crate) use self::cleaning::Cleaner;
 pub(crate) use self::queries::page;
-use crate::effects::{ActorId, Destination, Effects, Message, Publication, Timer};
+use crate::effects::{ActorId, Destination, Effects, Message, Timer};
 use crate::job::{Reply, Snapshot};
 use crate::limits::{OUTBOX_MAX, millis};
 use crate::overlay::Overlay;
@@ -22,6 +24,7 @@ use crate::tables::{
     Invocation, KINDS, Key, MAILBOXES, MESSAGES, Mailbox, OUTBOXES, OUTGOING, Outbox, Outgoing, RECEIVED, ROW_VERSION,
     ROWS, ReplyRow, TIMERS, TimerRow,
 };
+use crate::trigger::{self, Trigger};
 
 /// The tables of one partition, with the small ones in memory.
 pub(crate) struct Database {
@@ -119,6 +122,22 @@ impl Database {
         self.rows.get(&Key::of(TIMERS).number(number).rest(name))
     }
 
+    /// Returns the id of the message that has `index` others before it in an actor's mailbox.
+    pub(crate) fn message_id(&self, actor: &ActorId, index: u64) -> Option<ItemId> {
+        let mailbox = self.mailbox(actor)?;
+        self.rows.id(&Key::of(MESSAGES).number(mailbox.number).number(mailbox.first + index))
+    }
+
+    /// Identifies the next time that a timer fires.
+    pub(crate) fn tick_id(&self, actor: &ActorId, number: u64, name: &str) -> Option<ItemId> {
+        let TimerRow { timer, .. } = self.timer(number, name)?;
+        Some(trigger::tick_id(actor, name, &timer, self.timer_id(number, name)))
+    }
+
+    fn timer_id(&self, number: u64, name: &str) -> Option<ItemId> {
+        self.rows.id(&Key::of(TIMERS).number(number).rest(name))
+    }
+
     pub(crate) fn full_outboxes(&self) -> Vec<Destination> {
         self.outboxes
             .iter()
@@ -162,24 +181,25 @@ impl Database {
         row.is_some() || mailbox.is_some()
     }
 
-    /// Carries out the effects of a method of the actor with `number`, which had `event_count` events before. `call`
-    /// identifies a call with an idempotency key.
+    /// Carries out the effects of a method of the actor with `number`, which had `event_count` events before. They get
+    /// ids if there is a `trigger`.
     pub(crate) fn apply(
         &mut self,
         actor: &ActorId,
         (number, event_count): (u64, u64),
-        call: Option<ItemId>,
+        trigger: Option<Trigger>,
         effects: Effects,
     ) {
         let Effects { messages, records, workflows, signals, timers, rows, events, .. } = effects;
 
-        for message in messages {
-            self.send(Outgoing::Message(message));
+        for (index, message) in (0..).zip(messages) {
+            let id = trigger.map(|trigger| trigger.of_message(index, &message));
+            self.send(Outgoing::message(message, id));
         }
         for (index, record) in (0..).zip(records) {
             let kind = actor.kind.clone();
             let at_ms = self.now_ms;
-            match call.map(|call| item_of(call, index, &record)) {
+            match trigger.map(|trigger| trigger.of_record(index, &record)) {
                 Some(id) => self.send(Outgoing::Item { kind, at_ms, record, id: id.to_bytes() }),
                 None => self.send(Outgoing::Record { kind, at_ms, record }),
             }
@@ -187,14 +207,16 @@ impl Database {
         for start in workflows {
             self.send(Outgoing::Workflow { from: actor.clone(), start });
         }
-        for signal in signals {
-            let key = [tiebeam_world::random(), tiebeam_world::random()];
+        for (index, signal) in (0..).zip(signals) {
+            let id = trigger.map_or_else(ItemId::random, |trigger| trigger.of_signal(index, &signal));
+            let key = [(u128::from_be_bytes(id.to_bytes()) >> 64) as u64, id.to_u64()];
             self.send(Outgoing::Signal { from: actor.clone(), key, signal });
         }
 
         for (name, timer) in timers {
+            let id = trigger.zip(timer.as_ref()).map(|(trigger, timer)| trigger.of_timer(&name, timer));
             let row = timer.map(|timer| TimerRow { attempts: Attempts::first_at(timer.due_ms), timer });
-            self.set_timer(actor, number, &name, row);
+            self.set_timer(actor, number, &name, row, id);
         }
 
         for (key, json) in rows {
@@ -220,8 +242,10 @@ impl Database {
     /// Puts a message into its mailbox if that is in this partition, and else into an outbox.
     fn send(&mut self, outgoing: Outgoing) {
         let to = outgoing.destination();
+        let is_local = to == Destination::Partition(self.partition);
         match outgoing {
-            Outgoing::Message(message) if to == Destination::Partition(self.partition) => self.receive(message),
+            Outgoing::Message(message) if is_local => self.receive(message, None),
+            Outgoing::IdentifiedMessage { message, id } if is_local => self.receive(message, Some(id)),
             outgoing => {
                 let outbox = self.outboxes.entry(to.clone()).or_default();
                 self.rows.insert(Key::destination(OUTGOING, &to).number(outbox.end), &outgoing);
@@ -244,7 +268,7 @@ impl Database {
     }
 
     /// Takes those messages of another partition that haven't arrived before.
-    pub(crate) fn deliver(&mut self, source: u32, first: u64, messages: Vec<Message>) {
+    pub(crate) fn deliver(&mut self, source: u32, first: u64, messages: Vec<(Message, Option<[u8; 16]>)>) {
         let key = Key::of(RECEIVED).number(source.into());
         let expected = self.rows.get(&key).filter(|_| !tiebeam_world::mutation("deliver-twice")).unwrap_or(0);
         let end = first + messages.len() as u64;
@@ -253,20 +277,20 @@ impl Database {
             (first..)
                 .zip(messages)
                 .filter(|(number, _)| *number >= expected)
-                .for_each(|(_, message)| self.receive(message));
+                .for_each(|(_, (message, id))| self.receive(message, id));
             self.rows.put(key, &end);
         }
     }
 
-    fn receive(&mut self, Message { to, method, arguments, .. }: Message) {
+    fn receive(&mut self, Message { to, method, arguments, .. }: Message, id: Option<[u8; 16]>) {
         self.counts(&to.kind).messages += 1;
         let key = Key::actor(MAILBOXES, &to);
         let before = self.mailbox(&to);
         let is_new = before.is_none();
         let attempts = Attempts::first_at(self.now_ms);
         let mut mailbox = before.unwrap_or_else(|| Mailbox { number: self.next_number(), first: 0, end: 0, attempts });
-        self.rows
-            .insert(Key::of(MESSAGES).number(mailbox.number).number(mailbox.end), &Invocation { method, arguments });
+        let place = Key::of(MESSAGES).number(mailbox.number).number(mailbox.end);
+        self.rows.insert_with_id(place, &Invocation { method, arguments }, id.map(ItemId::from_bytes));
         mailbox.end += 1;
         if is_new {
             let due = Key::due(&to.kind, self.now_ms, mailbox.number, "");
@@ -290,7 +314,7 @@ impl Database {
 
     /// Records that the first message of a mailbox, or a timer, has failed.
     pub(crate) fn fail(&mut self, actor: &ActorId, what: &Stored, failure: Failure) {
-        let (Invocation { method, arguments }, timer) = match what {
+        let (Invocation { method, arguments }, id, timer) = match what {
             Stored::Mailbox => {
                 let Some(mailbox) = self.mailbox(actor) else { return };
                 if let Some(next) = mailbox.attempts.after(&failure, self.now_ms) {
@@ -299,22 +323,27 @@ impl Database {
 
                 let key = Key::of(MESSAGES).number(mailbox.number).number(mailbox.first);
                 let Some(invocation) = self.rows.get(&key) else { return };
+                let id = self.rows.id(&key);
                 self.consume(actor, 1);
-                (invocation, None)
+                (invocation, id, None)
             }
             Stored::Timer(name) => {
                 let Some(ActorRow { number, .. }) = self.actor(actor) else { return };
                 let Some(TimerRow { timer, attempts }) = self.timer(number, name) else { return };
+                let id = self.timer_id(number, name);
                 if let Some(attempts) = attempts.after(&failure, self.now_ms) {
-                    return self.set_timer(actor, number, name, Some(TimerRow { timer, attempts }));
+                    return self.set_timer(actor, number, name, Some(TimerRow { timer, attempts }), id);
                 }
 
+                // Only a timer with an id shows that all cores can read one in its letter.
+                let id = id.map(|id| trigger::tick_id(actor, name, &timer, Some(id)));
                 self.tick(actor, number, name, self.now_ms);
-                (Invocation { method: timer.method, arguments: timer.arguments }, Some(name.clone()))
+                (Invocation { method: timer.method, arguments: timer.arguments }, id, Some(name.clone()))
             }
         };
 
-        self.add_dead_letter(Outgoing::Message(Message::new(actor.clone(), method, arguments)), timer, failure.error);
+        let message = Message::new(actor.clone(), method, arguments);
+        self.add_dead_letter(Outgoing::message(message, id), timer, failure.error);
     }
 
     /// Removes a timer that was handled at `at_ms`, or moves it to its first tick after that time.
@@ -326,7 +355,8 @@ impl Database {
             timer.due_ms = due_ms;
             Some(TimerRow { timer, attempts: Attempts::first_at(due_ms) })
         });
-        self.set_timer(actor, number, name, next);
+        let id = next.as_ref().and_then(|_| self.timer_id(number, name));
+        self.set_timer(actor, number, name, next, id);
     }
 
     /// Removes a dead letter, and sends it again if it is to be retried. Returns false if there is none.
@@ -379,7 +409,7 @@ impl Database {
         self.rows.put(Key::actor(MAILBOXES, actor), &Mailbox { attempts, ..mailbox });
     }
 
-    fn set_timer(&mut self, actor: &ActorId, number: u64, name: &str, row: Option<TimerRow>) {
+    fn set_timer(&mut self, actor: &ActorId, number: u64, name: &str, row: Option<TimerRow>, id: Option<ItemId>) {
         let key = Key::of(TIMERS).number(number).rest(name);
         if let Some(before) = self.timer(number, name) {
             self.rows.delete(Key::due(&actor.kind, before.attempts.due_ms, number, name));
@@ -389,7 +419,7 @@ impl Database {
         if let Some(row) = row {
             self.counts(&actor.kind).timers += 1;
             self.schedule(actor, row.attempts.due_ms, number, name);
-            self.rows.insert(key, &row);
+            self.rows.insert_with_id(key, &row, id);
         }
     }
 
@@ -434,11 +464,4 @@ impl Database {
 pub(crate) fn missed_ticks(timer: &Timer, at_ms: i64) -> u64 {
     let ticks = timer.period_ms.and_then(|period_ms| at_ms.saturating_sub(timer.due_ms).checked_div(period_ms));
     ticks.map_or(0, |ticks| ticks.try_into().unwrap_or(0))
-}
-
-/// Identifies the record at `index` of a call, which runs again after a restore of an earlier state. The content counts
-/// too, because callers may use an idempotency key for other work once it has expired.
-fn item_of(call: ItemId, index: u64, Publication { topic, key, value, .. }: &Publication) -> ItemId {
-    let parts = [&call.to_bytes()[..], &index.to_be_bytes(), topic.as_bytes(), key.as_bytes(), value.as_bytes()];
-    ItemId::derive("publication", &parts)
 }

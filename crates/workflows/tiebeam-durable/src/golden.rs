@@ -161,3 +161,12 @@ fn record_with_the_id_of_its_item_matches_golden_bytes() {
     let outgoing = Outgoing::Item { kind: "kind".into(), at_ms: 3, record, id: [7; 16] };
     assert_eq!(row(&outgoing), "1 4 4 kind 6 1 t 1 k 1 v 0 7 7 7 7 7 7 7 7 7 7 7 7 7 7 7 7");
 }
+
+#[test]
+fn message_with_its_id_matches_golden_bytes() {
+    let outgoing = Outgoing::IdentifiedMessage { message: message(), id: [7; 16] };
+    assert_eq!(row(&outgoing), "1 5 4 kind 3 key 1 m 1 a 7 7 7 7 7 7 7 7 7 7 7 7 7 7 7 7");
+
+    let request = Request::DeliverIdentified { source: 2, first: 3, messages: vec![(message(), Some([7; 16]))] };
+    assert_eq!(text(&protocol::encode(&request)), "6 4 2 3 1 4 kind 3 key 1 m 1 a 1 7 7 7 7 7 7 7 7 7 7 7 7 7 7 7 7");
+}

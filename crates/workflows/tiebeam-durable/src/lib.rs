@@ -43,6 +43,7 @@ mod services;
 mod tables;
 mod task;
 mod testkit;
+mod trigger;
 
 #[doc(hidden)]
 pub use actor::HttpMethod;

@@ -163,12 +163,7 @@ impl Task {
         let mut rejected = Vec::new();
         match self.to.clone() {
             Destination::Partition(partition) => {
-                let messages = rows.into_iter().filter_map(|row| match row {
-                    Outgoing::Message(message) => Some(message),
-                    _ => None,
-                });
-                let request =
-                    Request::Deliver { source: self.partition, first: self.outbox.first, messages: messages.collect() };
+                let request = self.delivery(rows);
                 self.shared.client.deliver(partition, &request).await.map_err(OutboxError::Partition)?;
             }
             Destination::Topic(topic) => match &Arc::clone(&self.shared).topics {
@@ -180,6 +175,23 @@ impl Task {
 
         self.report(first, Vec::new(), rejected).await;
         Ok(())
+    }
+
+    /// Returns the request that delivers the first rows of the outbox. Rows have ids only if all cores can read them.
+    fn delivery(&self, rows: Vec<Outgoing>) -> Request {
+        let messages = rows.into_iter().filter_map(|row| match row {
+            Outgoing::Message(message) => Some((message, None)),
+            Outgoing::IdentifiedMessage { message, id } => Some((message, Some(id))),
+            _ => None,
+        });
+        let messages: Vec<_> = messages.collect();
+
+        let source = self.partition;
+        let first = self.outbox.first;
+        if messages.iter().any(|(_, id)| id.is_some()) {
+            return Request::DeliverIdentified { source, first, messages };
+        }
+        Request::Deliver { source, first, messages: messages.into_iter().map(|(message, _)| message).collect() }
     }
 
     /// Returns the first rows of `numbers`, at least one.

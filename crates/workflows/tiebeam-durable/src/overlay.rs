@@ -10,11 +10,12 @@ use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tiebeam_state_store::Store;
+use tiebeam_topics::item::ItemId;
 use tiebeam_wire::codec;
 use tiebeam_world::lock;
 
 use crate::replica::Replica;
-use crate::tables::{Key, ROW_VERSION};
+use crate::tables::{ID_PREFIX, Key, ROW_VERSION};
 
 /// Clones share their changes. If a row can't be read, it seems to be missing, and the store has a failure. The engine
 /// looks for that before anything leaves it.
@@ -57,12 +58,21 @@ impl Overlay {
 
     /// Returns a row with its size in bytes.
     pub(crate) fn get_sized<T: DeserializeOwned>(&self, key: &Key) -> Option<(T, usize)> {
+        self.read(key, |store, bytes| Some((decode(store, bytes)?, bytes.len())))
+    }
+
+    /// Returns the id that was stored with a row.
+    pub(crate) fn id(&self, key: &Key) -> Option<ItemId> {
+        self.read(key, |_, bytes| split_id(bytes).0)
+    }
+
+    fn read<T>(&self, key: &Key, parse: impl FnOnce(&Store, &[u8]) -> Option<T>) -> Option<T> {
         let changes = lock(&self.changes);
         self.group.read(|partition| {
             let store = partition.actor_rows()?;
             let change = changes.newest_first().find_map(|batch| batch.get(&key.0));
             let bytes = change.map_or_else(|| store.get(&key.0), |change| change.value.clone())?;
-            Some((decode(store, &bytes)?, bytes.len()))
+            parse(store, &bytes)
         })
     }
 
@@ -145,6 +155,15 @@ impl Overlay {
         self.change(key, Change { value: Some(codec::encode(ROW_VERSION, value).into()), is_new: true });
     }
 
+    /// As [`Overlay::insert`], and stores `id` with the row.
+    pub(crate) fn insert_with_id(&self, key: Key, value: &impl Serialize, id: Option<ItemId>) {
+        let Some(id) = id else { return self.insert(key, value) };
+        let mut bytes = vec![ID_PREFIX];
+        bytes.extend(id.to_bytes());
+        codec::encode_into(ROW_VERSION, value, &mut bytes);
+        self.change(key, Change { value: Some(bytes.into()), is_new: true });
+    }
+
     pub(crate) fn delete(&self, key: Key) {
         self.change(key, Change { value: None, is_new: false });
     }
@@ -193,8 +212,16 @@ impl Overlay {
 
 type Visitor<'a> = dyn FnMut(&Store, &[u8], &Bytes) -> ControlFlow<()> + 'a;
 
+/// Returns the id with which a value begins, if any, and the rest.
+fn split_id(value: &[u8]) -> (Option<ItemId>, &[u8]) {
+    match value.strip_prefix(&[ID_PREFIX]).and_then(<[u8]>::split_first_chunk) {
+        Some((id, rest)) => (Some(ItemId::from_bytes(*id)), rest),
+        None => (None, value),
+    }
+}
+
 fn decode<T: DeserializeOwned>(store: &Store, value: &[u8]) -> Option<T> {
-    let decoded = codec::decode(ROW_VERSION, value);
+    let decoded = codec::decode(ROW_VERSION, split_id(value).1);
     decoded.map_err(|error| store.fail(format!("row of a durable actor can't be decoded: {error}"))).ok()
 }
 
@@ -224,5 +251,19 @@ mod tests {
         // The store of this test gets no batch, so the first one is gone.
         rows.batch_committed();
         assert_eq!(rows.all::<u32>(MESSAGES), [(key(2), 2)]);
+    }
+
+    #[tokio::test]
+    async fn row_with_an_id_matches_golden_bytes_and_is_read_like_one_without() {
+        let rows = Overlay::new(Replica::Memory(Arc::new(MemoryLog::new()), ClusterClock::default()));
+        let key = |number| Key::of(MESSAGES).number(number);
+        let id = ItemId::from_bytes([7; 16]);
+        rows.insert_with_id(key(1), &5_u32, Some(id));
+        rows.insert_with_id(key(2), &6_u32, None);
+
+        assert_eq!(rows.all::<u32>(MESSAGES), [(key(1), 5), (key(2), 6)]);
+        assert_eq!([1, 2].map(|number| rows.id(&key(number))), [Some(id), None]);
+        let values: Vec<_> = rows.take_batch().into_iter().map(|(_, value)| value.unwrap()).collect();
+        assert_eq!(values, [[&[2][..], &[7; 16], &[1, 5]].concat(), vec![1, 6]]);
     }
 }

@@ -22,6 +22,8 @@ pub(crate) enum Request {
     Resolve { kind: String, number: u64, retries: bool },
     /// The response is a type of the admin API.
     Query(Query),
+    /// As `Deliver`, with the id of each message that has one. Needs cluster version 5.
+    DeliverIdentified { source: u32, first: u64, messages: Vec<(Message, Option<[u8; 16]>)> },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -19,9 +19,10 @@
 //! | 163, garbage | number of a deleted actor or mailbox | its kind |
 //!
 //! A text follows its length. Numbers are big-endian. An actor gets a new number after a deletion, so that its old rows
-//! can be removed a few at a time.
+//! can be removed a few at a time. The value of a message or a timer may follow its id; see [`ID_PREFIX`].
 
 use serde::{Deserialize, Serialize};
+use tiebeam_topics::item::ItemId;
 use tiebeam_wire::codec;
 
 use crate::effects::{ActorId, Destination, Message, Publication, Timer, WorkflowSignal, WorkflowStart};
@@ -30,6 +31,9 @@ use crate::protocol::RequestId;
 
 /// The first byte of each value.
 pub(crate) const ROW_VERSION: u8 = 1;
+
+/// The first byte of a value that has the 16 bytes of an id before its [`ROW_VERSION`]. Needs cluster version 5.
+pub(crate) const ID_PREFIX: u8 = 2;
 
 pub(crate) const COUNTER: u8 = 33;
 pub(crate) const KINDS: u8 = 34;
@@ -126,10 +130,12 @@ pub(crate) enum Outgoing {
     Message(Message),
     Record { kind: String, at_ms: i64, record: Publication },
     Workflow { from: ActorId, start: WorkflowStart },
-    // Needs cluster version 4. The key is random, and lets the instance recognise a repetition.
+    // Needs cluster version 4. The key lets the instance recognise a repetition.
     Signal { from: ActorId, key: [u64; 2], signal: WorkflowSignal },
     // Needs cluster version 5. A record with the id of its item.
     Item { kind: String, at_ms: i64, record: Publication, id: [u8; 16] },
+    // Needs cluster version 5. A message with its id.
+    IdentifiedMessage { message: Message, id: [u8; 16] },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -214,9 +220,18 @@ impl Attempts {
 }
 
 impl Outgoing {
+    pub(crate) const fn message(message: Message, id: Option<ItemId>) -> Self {
+        match id {
+            Some(id) => Self::IdentifiedMessage { message, id: id.to_bytes() },
+            None => Self::Message(message),
+        }
+    }
+
     pub(crate) fn destination(&self) -> Destination {
         match self {
-            Self::Message(message) => Destination::Partition(message.to.partition()),
+            Self::Message(message) | Self::IdentifiedMessage { message, .. } => {
+                Destination::Partition(message.to.partition())
+            }
             Self::Record { record, .. } | Self::Item { record, .. } => Destination::Topic(record.topic.clone()),
             Self::Workflow { start, .. } => Destination::Workflow(start.name.clone()),
             Self::Signal { signal, .. } => Destination::Workflow(signal.workflow.clone()),
@@ -227,6 +242,7 @@ impl Outgoing {
     pub(crate) fn kind(&self) -> &str {
         match self {
             Self::Message(Message { to: actor, .. })
+            | Self::IdentifiedMessage { message: Message { to: actor, .. }, .. }
             | Self::Workflow { from: actor, .. }
             | Self::Signal { from: actor, .. } => &actor.kind,
             Self::Record { kind, .. } | Self::Item { kind, .. } => kind,

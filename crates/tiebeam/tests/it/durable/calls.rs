@@ -195,7 +195,7 @@ async fn record_that_its_topic_refuses_is_a_dead_letter_and_holds_up_no_other() 
     let topics = cluster.handle().topics();
     let limit = |bytes: usize| SettingChanges::new().set("max.message.bytes", bytes);
     topics.create("payments", 1).await.unwrap();
-    topics.update("payments").settings(limit(128)).await.unwrap();
+    topics.update("payments").settings(limit(184)).await.unwrap();
     // With this key, a record has room for only a few digits.
     let account = cluster.of::<Account>().get("a".repeat(32));
     account.credit(u64::MAX).await.unwrap();
@@ -209,7 +209,7 @@ async fn record_that_its_topic_refuses_is_a_dead_letter_and_holds_up_no_other() 
     assert_eq!(values().await, ["1", "2"]);
     let letters = async || cluster.actors().dead_letters("account", 0, 10).await.unwrap();
     let [letter] = &letters().await[..] else { panic!("there is one dead letter") };
-    assert!(letter.error.ends_with("more than a batch of at most 128 has room for"), "{}", letter.error);
+    assert!(letter.error.ends_with("more than a batch of at most 184 has room for"), "{}", letter.error);
 
     topics.update("payments").settings(limit(1_024)).await.unwrap();
     let is_sent = async || {

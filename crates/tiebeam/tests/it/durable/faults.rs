@@ -1,11 +1,14 @@
 //! Tests durable actors while their nodes are killed.
 
+use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures::future::{join, join_all};
+use serde::{Deserialize, Serialize};
+use tiebeam::durable::Tx;
 use tiebeam::topics::Record;
 use tiebeam::topics::producer::ProducerConfig;
 use tiebeam_testkit::until;
@@ -110,6 +113,49 @@ async fn call_that_runs_again_after_a_restore_publishes_the_same_item() {
     }
     let [a, b, a_again, c] = &published[..] else { panic!("{published:?}") };
     assert!(a == a_again && a != b && a != c && b != c, "{published:?}");
+}
+
+#[derive(Default, Serialize, Deserialize)]
+struct Reminder;
+
+#[tiebeam::durable]
+impl Reminder {
+    /// Sends equal records by a timer, by messages within its partition, and by messages to another one.
+    #[call]
+    fn begin(&self, tx: &mut Tx<Self>) {
+        tx.timer("soon", Duration::from_millis(1)).remind();
+        for to in ["ada", "ada", "bob", "bob"] {
+            tx.actor::<Self>(to).remind();
+        }
+    }
+
+    #[call]
+    fn remind(&self, tx: &mut Tx<Self>) {
+        tx.publish("reminders", "pay");
+    }
+}
+
+#[tokio::test]
+async fn timers_and_messages_that_run_again_after_a_restore_publish_the_same_items() {
+    // The second cluster stands for one whose backup lacks the calls.
+    let mut published = Vec::new();
+    for keys in [["a", "b"], ["a", "c"]] {
+        let cluster = DurableCluster::start(1, &[Reminder::APP]).await;
+        let topics = cluster.handle().topics();
+        topics.create("reminders", 1).await.unwrap();
+        for (count, key) in [5, 10].into_iter().zip(keys) {
+            cluster.of::<Reminder>().get("ada").begin().idempotency_key(key).await.unwrap();
+            until("all are published", async || cluster.records("reminders").await.len() == count).await;
+        }
+
+        let mut items = BTreeSet::new();
+        for record in cluster.records("reminders").await {
+            items.insert(topics.idempotency_key("reminders", 0, &record).await.unwrap());
+        }
+        assert_eq!(items.len(), 10);
+        published.push(items);
+    }
+    assert_eq!(published[0].intersection(&published[1]).count(), 5);
 }
 
 #[test]

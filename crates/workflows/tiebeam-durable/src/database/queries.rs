@@ -96,7 +96,7 @@ impl Database {
         let letter = |(key, DeadLetterRow { at_ms, error, timer, content })| {
             let id = Key::number_after(&key, &prefix) * partitions + u64::from(self.partition);
             let (key, what, json) = match content {
-                Outgoing::Message(message) => {
+                Outgoing::Message(message) | Outgoing::IdentifiedMessage { message, .. } => {
                     let cause = timer.map(|name| format!(" of the timer {name}")).unwrap_or_default();
                     (message.to.key, format!("{}{cause}", message.method), message.arguments)
                 }

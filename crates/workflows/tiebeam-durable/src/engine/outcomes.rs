@@ -10,12 +10,13 @@ use super::jobs::{Returned, Started, Work};
 use super::requests::response;
 use super::{Engine, PAUSE};
 use crate::database::{Cause, Failure, Stored, page};
-use crate::effects::{ActorId, Destination};
+use crate::effects::{ActorId, Destination, Effects};
 use crate::error::DurableError;
 use crate::job::{JOB_BYTES, Mismatch, Obstacle, Outcome, Page, Reply, Snapshot, Step};
 use crate::json::shortened;
 use crate::limits::{OUTBOX_MAX, READ_BYTES_MAX, millis};
 use crate::tables::{DUE, Key};
+use crate::trigger::Trigger;
 
 /// A host that asks for one row gets up to this many, since methods often read neighbours.
 const PREFETCHED_ROWS: u32 = 32;
@@ -63,7 +64,7 @@ impl Engine {
         let mut handled = 0;
         let mut failure = None;
         let mut deletes = false;
-        for step in steps {
+        for (index, step) in (0..).zip(steps) {
             let is_read = matches!(step, Step::Read(_));
             let (reply, effects) = match step {
                 Step::Done { reply, effects } => (Reply::Value(reply), Some(effects)),
@@ -71,6 +72,7 @@ impl Engine {
             };
             self.shared.counters.of(&reply).fetch_add(1, Ordering::Relaxed);
 
+            let trigger = effects.as_ref().and_then(|effects| self.trigger(&actor, number, index, effects));
             if let (Some(Stored::Timer(name)), Some(number), Reply::Value(_)) = (&stored, number, &reply) {
                 // This comes first, since the method may replace its timer.
                 self.database.tick(&actor, number, name, at_ms);
@@ -80,8 +82,7 @@ impl Engine {
                 deletes = effects.deletes;
                 let outboxes =
                     effects.workflows.iter().map(|start| Destination::Workflow(start.name.clone())).collect();
-                let call = if effects.records.is_empty() { None } else { self.current_call(&actor) };
-                self.database.apply(&actor, (number, event_count), call, *effects);
+                self.database.apply(&actor, (number, event_count), trigger, *effects);
                 self.hold_current_call(&actor, outboxes);
                 event_count += events;
             }
@@ -113,11 +114,22 @@ impl Engine {
         self.release(actor);
     }
 
-    /// Identifies the actor's first work if that is a call with an idempotency key, and all cores can read such ids.
-    fn current_call(&self, actor: &ActorId) -> Option<ItemId> {
+    /// Identifies the work of the step at `index` of a job, if its `effects` need ids and all cores can read those.
+    fn trigger(&self, actor: &ActorId, number: Option<u64>, index: u64, effects: &Effects) -> Option<Trigger> {
+        let Effects { messages, records, signals, timers, .. } = effects;
+        let needs_no_id = messages.is_empty() && records.is_empty() && signals.is_empty() && timers.is_empty();
+        if needs_no_id || self.group.cluster_version() < ClusterVersion::V5 {
+            return None;
+        }
+
         match self.active.get(actor)?.queue.front()? {
-            Work::Call(ticket, _) if self.group.cluster_version() >= ClusterVersion::V5 => ticket.item(),
-            _ => None,
+            Work::Call(ticket, _) => Some(Trigger::Call(ticket.item())),
+            Work::Stored(Stored::Mailbox) => {
+                // A message from before cluster version 5 has no id, but those that follow from it need one.
+                Some(Trigger::Stored(self.database.message_id(actor, index).unwrap_or_else(ItemId::random)))
+            }
+            Work::Stored(Stored::Timer(name)) => self.database.tick_id(actor, number?, name).map(Trigger::Stored),
+            Work::Delete(_) => None,
         }
     }
 

@@ -42,9 +42,12 @@ impl Ticket {
         if self.sequence.is_some() { SESSION_RETENTION } else { KEY_RETENTION }
     }
 
-    /// Returns an id that covers the actor and the idempotency key; `None` for a request in a session.
-    pub(super) fn item(&self) -> Option<ItemId> {
-        self.sequence.is_none().then(|| ItemId::derive("call", &[&self.key.0]))
+    /// Returns an id that covers the actor and the idempotency key, or the session and the number in it.
+    pub(super) fn item(&self) -> ItemId {
+        match self.sequence {
+            Some(sequence) => ItemId::derive("call", &[&self.key.0, &sequence.to_be_bytes()]),
+            None => ItemId::derive("call", &[&self.key.0]),
+        }
     }
 
     /// Returns whether repetitions get this reply. A panic has changed nothing, and the code may be repaired before a
@@ -63,6 +66,10 @@ impl Engine {
         let response = match request {
             Request::Actor { actor, id, action } => return self.queue_request(actor, &id, action, reply),
             Request::Deliver { source, first, messages } => {
+                self.database.deliver(source, first, messages.into_iter().map(|message| (message, None)).collect());
+                Ok(String::new())
+            }
+            Request::DeliverIdentified { source, first, messages } => {
                 self.database.deliver(source, first, messages);
                 Ok(String::new())
             }

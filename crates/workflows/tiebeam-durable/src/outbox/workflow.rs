@@ -56,7 +56,10 @@ impl Task {
             let sent = match row {
                 Outgoing::Workflow { start, .. } => self.start_workflow(start).await,
                 Outgoing::Signal { key, signal, .. } => self.signal_workflow(signal, *key).await,
-                Outgoing::Message(_) | Outgoing::Record { .. } | Outgoing::Item { .. } => Ok(()),
+                Outgoing::Message(_)
+                | Outgoing::IdentifiedMessage { .. }
+                | Outgoing::Record { .. }
+                | Outgoing::Item { .. } => Ok(()),
             };
             let refusal = match sent {
                 Ok(()) => None,
