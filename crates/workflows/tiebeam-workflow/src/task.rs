@@ -43,7 +43,7 @@ pub(crate) fn child_machine(request: &TaskRequest) -> Option<(&str, Option<&str>
 /// Returns the id of the child that the attempt with `token` starts. It is the same on every node.
 pub(crate) fn child_id(request: &TaskRequest, token: &str) -> Option<String> {
     let (machine, _) = child_machine(request)?;
-    let name = request.input.get("Name").and_then(Value::as_str).or_else(|| token.rsplit('/').next())?;
+    let name = request.input.get("Name").and_then(Value::as_str).unwrap_or_else(|| TaskRequest::child_name(token));
     Some(format!("{machine}:{name}"))
 }
 

@@ -48,8 +48,8 @@ impl Execution {
 
     /// Returns the token of an attempt that shares its token with no other.
     ///
-    /// A child without a `Name` is named after the token, and its keys contain that name. So that token depends neither
-    /// on the time nor on the seed, unless it is the secret of a callback.
+    /// A child without a `Name` is named after the token, and its keys contain that name. So that name depends neither
+    /// on the time nor on the seed. The token of a callback must be secret, and has a further part after a dot.
     pub(super) fn token_of_attempt(
         &mut self,
         resource: &Resource,
@@ -57,14 +57,22 @@ impl Execution {
         attempt: u64,
         work: Purpose,
     ) -> Arc<str> {
-        if self.revision < Revision::Fourth || !starts_workflow(resource) || resource.waits_for_token() {
+        if self.revision < Revision::Fourth || !starts_workflow(resource) {
             return self.next_token();
         }
 
         let id = &self.identity.id;
         let place = hash(&[self.key_number(entry), attempt, self.redrives(), work as u64]);
         let uuid = Random::new([fnv1a(id), place]).uuid();
-        format!("{id}/{uuid}").into()
+        if !resource.waits_for_token() {
+            return format!("{id}/{uuid}").into();
+        }
+
+        // A child that a restore has kept reports with its first token, so the secret doesn't depend on the time either.
+        let [state, salt] = self.identity.seed;
+        let mut seeds = Random::new([state, salt ^ place]);
+        let mut secret = Random::new([seeds.next(), seeds.next()]);
+        format!("{id}/{uuid}.{:012x}{:012x}", secret.next() >> 16, secret.next() >> 16).into()
     }
 
     fn redrives(&self) -> u64 {

@@ -75,6 +75,14 @@ pub(super) fn has_idempotency_key(resource: &Resource) -> bool {
 }
 
 impl TaskRequest {
+    /// Returns the name of the child without a `Name` that the attempt with `token` starts.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn child_name(token: &str) -> &str {
+        let own = token.rsplit_once('/').map_or(token, |(_, own)| own);
+        own.split_once('.').map_or(own, |(name, _)| name)
+    }
+
     /// Returns a hash of the input without the token, by which another execution can recognise the same request.
     #[must_use]
     pub fn input_hash(&self) -> u64 {

@@ -91,3 +91,39 @@ fn child_gets_the_same_token_in_each_course() {
     assert_eq!([&original["A2"], &original["B2"]], [&repeated["A2"], &repeated["B2"]]);
     assert_ne!(original["A2"].1, original["B2"].1);
 }
+
+/// Returns the token of a task that starts a child and waits for its report.
+fn token_of_callback(revision: Revision, seed: u64, now_ms: i64) -> Arc<str> {
+    let definition = json!({ "StartAt": "A", "States": { "A": {
+        "Type": "Task",
+        "Resource": "arn:aws:states:::states:startExecution.waitForTaskToken",
+        "Parameters": { "StateMachineArn": "child", "Input": { "token.$": "$$.Task.Token" } },
+        "End": true,
+    }}});
+    let machine = Arc::new(StateMachine::new(&Value::parse(&definition.to_string()).unwrap()).unwrap());
+    let mut identity = identity(false);
+    identity.seed[0] = seed;
+
+    let mut execution = Execution::new(machine, identity).with_revision(revision);
+    execution.receive(now_ms, Event::Started { input: Value::Null });
+    while execution.step() {}
+    let token = |output| if let Output::StartTask(request) = output { Some(request.token) } else { None };
+    execution.take_outputs().into_iter().find_map(token).unwrap()
+}
+
+#[test]
+fn child_of_a_callback_has_the_same_name_in_each_course_and_a_secret_token() {
+    let original = token_of_callback(Revision::Fourth, 1, 1);
+    assert_eq!(original.rsplit('/').next(), Some("53346a76-f812-4dea-9101-6b1680ea83f4.4c8ba0f0dbc489227289c689"));
+    assert_eq!(token_of_callback(Revision::Fourth, 1, 60_000), original);
+
+    let started_again = token_of_callback(Revision::Fourth, 2, 60_000);
+    assert_eq!(TaskRequest::child_name(&started_again), TaskRequest::child_name(&original));
+    assert_ne!(started_again, original);
+}
+
+#[test]
+fn child_of_the_third_revision_keeps_its_name() {
+    let token = token_of_callback(Revision::Third, 1, 1);
+    assert_eq!(Some(TaskRequest::child_name(&token)), token.rsplit('/').next());
+}
