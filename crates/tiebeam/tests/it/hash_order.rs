@@ -5,6 +5,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use futures::future::try_join_all;
 use tiebeam::Node;
 use tiebeam::workflow::{Registry, Signal, TestKit, Wf, WorkflowError, WorkflowFn};
 use tiebeam_testkit::until;
@@ -26,6 +27,39 @@ async fn filtered(wf: Wf, wages: Wages) -> Result<(), WorkflowError> {
         if *cents > 1 {
             wf.call("pay", async |_| Ok(name.len())).await?;
         }
+    }
+    Ok(())
+}
+
+#[tiebeam::workflow]
+async fn conditional(wf: Wf, wages: Wages) -> Result<(), WorkflowError> {
+    for (name, cents) in wages.iter().filter(|(name, _)| *name != "boss") {
+        if *cents == 0 {
+            continue;
+        }
+        if *cents > 1 {
+            wf.call("pay", async |_| Ok(name.len())).await?;
+        }
+    }
+    Ok(())
+}
+
+#[tiebeam::workflow]
+async fn joined(wf: Wf, wages: Wages) -> Result<(), WorkflowError> {
+    try_join_all(wages.values().map(|cents| wf.call_with("pay", *cents, async |_, cents| Ok(cents)))).await?;
+    Ok(())
+}
+
+#[tiebeam::workflow]
+async fn looked_up(wf: Wf, wages: Wages) -> Result<(), WorkflowError> {
+    for (name, cents) in &wages {
+        if *cents == 2 {
+            wf.call("by value", async |_| Ok(name.len())).await?;
+            break;
+        }
+    }
+    for (_, cents) in wages.iter().filter(|(name, _)| *name == "b") {
+        wf.call("by key", async |_| Ok(*cents)).await?;
     }
     Ok(())
 }
@@ -143,19 +177,20 @@ async fn steps_in_hash_order_are_refused_unless_the_checks_are_off() {
 
 #[tokio::test(start_paused = true)]
 async fn loops_whose_steps_do_not_depend_on_hash_order_are_accepted() {
-    for workflow in &[SORTED, COLLECTED_IN_ORDER, COUNTED, SEARCHED, SKIPPED] {
+    for workflow in &[SORTED, COLLECTED_IN_ORDER, COUNTED, SEARCHED, SKIPPED, LOOKED_UP] {
         assert_eq!(outcome(Registry::new(), workflow).await, Ok(()));
     }
 }
 
 #[tokio::test]
 async fn node_stops_a_new_instance_before_its_first_step_and_runs_code_that_sorts() {
-    let builder = Node::builder().app(UNSORTED).app(ADAPTED).app(COPIED).app(PAY).app(SORTED);
+    let builder =
+        Node::builder().app(UNSORTED).app(ADAPTED).app(COPIED).app(CONDITIONAL).app(JOINED).app(PAY).app(SORTED);
     let node = builder.in_memory().start().await.unwrap();
     let handle = node.handle();
     let workflows = handle.workflows();
 
-    for workflow in &[UNSORTED, ADAPTED, COPIED] {
+    for workflow in &[UNSORTED, ADAPTED, COPIED, CONDITIONAL, JOINED] {
         let run = workflows.start(workflow, workflow.name(), &wages()).await.unwrap();
         let error = run.result().await.unwrap_err().to_string();
         assert!(error.contains("step pay runs for each entry of a HashMap"), "{error}");

@@ -1,9 +1,10 @@
-//! Marks the steps that use the entry of a `for` loop, so that a node can stop loops in hash order.
+//! Marks the steps that use the entry of a `for` loop or a `join_all`, so that a node can stop loops in hash order.
 //!
 //! A replay can't look into a closure, so only the source tells such a loop from one that sorts first. The source in
 //! turn lacks the type of the collection, which the mark therefore passes on. Whatever is in doubt stays unmarked,
 //! because a node must run all correct code.
 
+mod lookups;
 mod source;
 mod steps;
 mod variables;
@@ -15,8 +16,9 @@ use quote::{ToTokens, format_ident};
 use syn::visit::Visit;
 use syn::{Block, Expr, ExprForLoop, FnArg, Ident, ItemFn, Local, Pat, PatIdent, Stmt, parse_quote};
 
+use self::lookups::{branches_by_key, ends_loop, filters_by_key, key_of, skips_other_keys};
 use self::source::{collected, collection, entry_variables};
-use self::steps::awaited_step;
+use self::steps::{awaited_step, joined_futures, mapped_step};
 use self::variables::{Variables, bound_by, uses, variable};
 
 /// Returns the function with its marks, or `None` if it needs none.
@@ -29,9 +31,10 @@ pub(super) fn marked(item: TokenStream) -> Option<TokenStream> {
         return None;
     }
 
-    let mut marker = Marker { wf: wf.clone(), rebound, copies: BTreeMap::new(), loops: 0, counters: Vec::new() };
+    let mut marker =
+        Marker { wf: wf.clone(), rebound, copies: BTreeMap::new(), loops: 0, counters: Vec::new(), has_marks: false };
     marker.mark_loops(&mut function.block);
-    (!marker.counters.is_empty()).then(|| function.into_token_stream())
+    marker.has_marks.then(|| function.into_token_stream())
 }
 
 struct Marker {
@@ -44,24 +47,33 @@ struct Marker {
     loops: usize,
     /// For each marked step, the variable that counts the entries for which its loop has reached it.
     counters: Vec<Ident>,
+    has_marks: bool,
 }
 
 /// The variables that describe one loop at run time.
 struct LoopVariables {
     type_names: Ident,
-    length_min: Ident,
+    length: Ident,
+    /// The variable of the loop's pattern that has the key.
+    key: Option<Ident>,
 }
 
 /// Says for which entries a loop reaches a statement.
 #[derive(Clone, Copy)]
 enum Reach {
-    EachEntry,
-    SomeEntries,
+    /// A condition may skip some, but nothing shows that it leaves only one.
+    AnyEntry,
+    /// The loop seems to look up one entry. It is stopped only if it reaches the statement again.
+    OneEntry,
 }
 
 impl Marker {
     fn mark_loops(&mut self, block: &mut Block) {
         for mut statement in std::mem::take(&mut block.stmts) {
+            if let Some(futures) = joined_futures(&mut statement) {
+                self.mark_join(futures);
+            }
+
             match &mut statement {
                 marked if has_attribute(marked) => {}
                 Stmt::Local(local) => block.stmts.extend(self.mark_copy(local)),
@@ -91,46 +103,69 @@ impl Marker {
         Some(parse_quote!(let #type_name = ::core::any::type_name_of_val(&#original);))
     }
 
+    /// Marks the argument of a `join_all`, if it maps the entries of a collection to steps.
+    fn mark_join(&mut self, futures: &mut Expr) {
+        let Some(collection) = collection(futures).filter(|_| !filters_by_key(futures)) else { return };
+        let Some(name) = mapped_step(futures, &self.wf) else { return };
+
+        let wf = &self.wf;
+        let type_names = self.type_names(collection);
+        *futures = parse_quote!(#wf.check_join_order(#name, &#type_names, #futures));
+        self.has_marks = true;
+    }
+
+    /// Returns an array with the name of the type of `collection`, after that of the collection that it was copied from.
+    fn type_names(&self, collection: &Expr) -> Expr {
+        let original = variable(collection).and_then(|copy| self.copies.get(copy)).into_iter();
+        parse_quote!([#(#original,)* ::core::any::type_name_of_val(&#collection)])
+    }
+
     /// Marks the steps of a `for` loop, and returns the declarations that must precede it.
     fn mark_loop(&mut self, for_loop: &mut ExprForLoop) -> Vec<Stmt> {
         let Some(collection) = collection(&for_loop.expr).cloned() else { return Vec::new() };
         self.loops += 1;
         let variables = LoopVariables {
             type_names: self.hidden_variable("type_names"),
-            length_min: self.hidden_variable("length_min"),
+            length: self.hidden_variable("length"),
+            key: key_of(&for_loop.pat).cloned(),
         };
 
         let first = self.counters.len();
         let entry = entry_variables(&for_loop.pat, &for_loop.expr);
-        self.mark_steps(&mut for_loop.body, entry, &variables, Reach::EachEntry);
+        let reach = if filters_by_key(&for_loop.expr) { Reach::OneEntry } else { Reach::AnyEntry };
+        self.mark_steps(&mut for_loop.body, entry, &variables, reach);
         let counters = &self.counters[first..];
         if counters.is_empty() {
             return Vec::new();
         }
 
-        let LoopVariables { type_names, length_min } = variables;
+        let LoopVariables { type_names, length, .. } = variables;
         let wf = &self.wf;
         let entries = &for_loop.expr;
-        *for_loop.expr = parse_quote!(#wf.measure_loop(#entries, &mut #length_min));
+        *for_loop.expr = parse_quote!(#wf.measure_loop(#entries, &mut #length));
 
-        let original = variable(&collection).and_then(|copy| self.copies.get(copy)).into_iter();
+        let names = self.type_names(&collection);
         parse_quote! {
-            let #type_names = [#(#original,)* ::core::any::type_name_of_val(&#collection)];
-            let mut #length_min = 0_usize;
+            let #type_names = #names;
+            let mut #length = 0_usize;
             #(let mut #counters = 0_usize;)*
         }
     }
 
     /// Marks the steps that run at most once for each entry, and use one of the variables in `entry`.
     fn mark_steps(&mut self, block: &mut Block, mut entry: BTreeSet<Ident>, of: &LoopVariables, mut reach: Reach) {
+        if ends_loop(block) {
+            reach = Reach::OneEntry;
+        }
+
         for mut statement in std::mem::take(&mut block.stmts) {
             if !has_attribute(&statement)
                 && let Some(step) = awaited_step(&statement, &self.wf, &entry)
             {
                 block.stmts.push(self.mark_step(&step, of, reach));
             }
-            if Variables::of(|found| found.visit_stmt(&statement)).has_continue {
-                reach = Reach::SomeEntries;
+            if skips_other_keys(&statement, of.key.as_ref()) {
+                reach = Reach::OneEntry;
             }
 
             match &mut statement {
@@ -142,8 +177,10 @@ impl Marker {
                 }
                 Stmt::Expr(branching @ (Expr::If(_) | Expr::Match(_) | Expr::Block(_)), _) => {
                     let hidden = Variables::of(|found| found.visit_expr(branching)).bound;
-                    for branch in inner_blocks(branching) {
-                        self.mark_steps(branch, &entry - &hidden, of, Reach::SomeEntries);
+                    let choice = branching.clone();
+                    for (index, branch) in inner_blocks(branching).into_iter().enumerate() {
+                        let is_lookup = branches_by_key(&choice, index, of.key.as_ref());
+                        self.mark_steps(branch, &entry - &hidden, of, if is_lookup { Reach::OneEntry } else { reach });
                     }
                 }
                 _ => {}
@@ -157,14 +194,15 @@ impl Marker {
     fn mark_step(&mut self, name: &Expr, of: &LoopVariables, reach: Reach) -> Stmt {
         let counter = format_ident!("entries_{}", self.counters.len(), span = Span::mixed_site());
         self.counters.push(counter.clone());
+        self.has_marks = true;
 
         let wf = &self.wf;
-        let LoopVariables { type_names, length_min } = of;
-        let entries_min: Expr = match reach {
-            Reach::EachEntry => parse_quote!(#length_min),
-            Reach::SomeEntries => parse_quote!(0),
+        let LoopVariables { type_names, length, .. } = of;
+        let expected: Expr = match reach {
+            Reach::AnyEntry => parse_quote!(#length),
+            Reach::OneEntry => parse_quote!(1),
         };
-        parse_quote!(#wf.check_loop_order(#name, &#type_names, #entries_min, &mut #counter);)
+        parse_quote!(#wf.check_loop_order(#name, &#type_names, #expected, &mut #counter);)
     }
 
     fn hidden_variable(&self, name: &str) -> Ident {
@@ -224,6 +262,8 @@ mod tests {
             "for name in names { receipts.push(wf.call_child(&TRANSFER, name).await?); }",
             "for entry in wages { let name = entry.0.clone(); PAY }",
             r#"for name in names { let paid = wf.step("pay").retry(twice).run(|_| pay(name)).await.is_ok(); }"#,
+            r#"join_all(names.iter().map(|name| wf.call_with("pay", name, pay))).await;"#,
+            "let all = futures::future::try_join_all(wages.keys().map(|name| async move { PAY Ok(()) })).await?;",
         ] {
             assert!(is_marked(body), "{body}");
         }
@@ -235,6 +275,8 @@ mod tests {
             "for name in wages.keys().sorted() { PAY }",
             "for name in BTreeSet::from_iter(names) { PAY }",
             "for _ in &wages { PAY }",
+            r#"join_all(names.iter().sorted().map(|name| wf.call_with("pay", name, pay))).await;"#,
+            r#"join_all(names.iter().map(|name| wf.call_with(name, name, pay))).await;"#,
             "for name in wages.keys().map(|_| 1) { PAY }",
             "for (name, _) in wages.iter().enumerate() { PAY }",
             "for name in names { let name = next(); PAY }",

@@ -13,22 +13,32 @@ use super::{Purpose, Wf};
 use crate::search::{Attributes, HASH_ORDER_ATTRIBUTE};
 
 impl Wf {
-    /// Begins a loop over `entries`, and sets `length_min` to the number of entries that it is known to have.
+    /// Begins a loop over `entries`, and sets `length` to their number before any filter, as far as that is known.
     #[doc(hidden)]
-    pub fn measure_loop<I: IntoIterator>(&self, entries: I, length_min: &mut usize) -> I::IntoIter {
+    pub fn measure_loop<I: IntoIterator>(&self, entries: I, length: &mut usize) -> I::IntoIter {
         let entries = entries.into_iter();
-        *length_min = entries.size_hint().0;
+        let (at_least, at_most) = entries.size_hint();
+        *length = at_most.unwrap_or(at_least);
         entries
     }
 
-    /// Notes that a loop has reached `step` with one more of its `entries`, of which at least `entries_min` will.
+    /// Notes that the code is about to take `step` for all its entries at once. See [`Wf::check_loop_order`].
+    #[doc(hidden)]
+    pub fn check_join_order<I: IntoIterator>(&self, step: &str, types: &[&str], steps: I) -> I::IntoIter {
+        let mut length = 0;
+        let steps = self.measure_loop(steps, &mut length);
+        self.check_loop_order(step, types, length, &mut 0);
+        steps
+    }
+
+    /// Notes that a loop has reached `step` with one more of its `entries`, of which up to `expected` seem to.
     ///
     /// `types` names the type of the collection, followed by those of the copies through which the loop reads it.
     #[doc(hidden)]
-    pub fn check_loop_order(&self, step: &str, types: &[&str], entries_min: usize, entries: &mut usize) {
+    pub fn check_loop_order(&self, step: &str, types: &[&str], expected: usize, entries: &mut usize) {
         *entries += 1;
-        // A loop that picks a single entry has no order, so a step that some entries skip is known by its second one.
-        let deciding_entry = if entries_min > 1 { 1 } else { 2 };
+        // A loop that picks a single entry has no order, so it is stopped only if a second one follows after all.
+        let deciding_entry = if expected > 1 { 1 } else { 2 };
         if *entries != deciding_entry || !is_in_random_order(types) || self.run.node.allows_hash_order {
             return;
         }

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use syn::{BinOp, Expr, ExprLit, ExprMethodCall, Ident, Lit, Stmt, parse_quote};
 
+use super::source::entry_variables;
 use super::variables::{uses, variable};
 
 /// The methods that get the name of a step or its work.
@@ -30,6 +31,55 @@ pub(super) fn awaited_step(statement: &Stmt, wf: &Ident, entry: &BTreeSet<Ident>
         unvisited.extend(operands(expression));
     }
     None
+}
+
+/// Returns the argument of the `join_all` or `try_join_all` that `statement` begins with.
+pub(super) fn joined_futures(statement: &mut Stmt) -> Option<&mut Expr> {
+    let mut expression = match statement {
+        Stmt::Local(local) => &mut *local.init.as_mut()?.expr,
+        Stmt::Expr(expression, _) => expression,
+        _ => return None,
+    };
+
+    loop {
+        expression = match expression {
+            Expr::Await(awaited) => &mut awaited.base,
+            Expr::Call(call) => {
+                let argument = call.args.first_mut()?;
+                if is_join(&call.func) {
+                    return Some(argument);
+                }
+                argument
+            }
+            Expr::ForLoop(results) => &mut results.expr,
+            Expr::MethodCall(call) => &mut call.receiver,
+            Expr::Try(tried) => &mut tried.expr,
+            _ => return None,
+        };
+    }
+}
+
+fn is_join(function: &Expr) -> bool {
+    let Expr::Path(function) = function else { return false };
+    function.path.segments.last().is_some_and(|name| name.ident == "join_all" || name.ident == "try_join_all")
+}
+
+/// As [`awaited_step`], for `futures` that are like `entries.map(|entry| wf.call_with("pay", entry, pay))`.
+pub(super) fn mapped_step(futures: &Expr, wf: &Ident) -> Option<Expr> {
+    let Expr::MethodCall(map) = futures else { return None };
+    let Expr::Closure(closure) = map.args.first().filter(|_| map.method == "map")? else { return None };
+    let entry = entry_variables(closure.inputs.first()?, &map.receiver);
+
+    let mut future = &*closure.body;
+    if let Expr::Block(body) = future
+        && let [Stmt::Expr(only, None)] = &body.block.stmts[..]
+    {
+        future = only;
+    }
+    match future {
+        Expr::Async(work) => awaited_step(work.block.stmts.first()?, wf, &entry),
+        step => step_name(step, wf, &entry),
+    }
 }
 
 /// Returns the parts of an expression that are evaluated whenever it is.

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use syn::visit::{self, Visit};
-use syn::{Expr, ExprContinue, ExprPath, Ident, Pat, PatIdent};
+use syn::{Expr, ExprPath, Ident, Pat, PatIdent};
 
 /// The variables in a piece of code. Those within macros don't count, since they may only be logged.
 #[derive(Default)]
@@ -12,8 +12,6 @@ pub(super) struct Variables {
     /// The names that are bound more than once.
     pub(super) rebound: BTreeSet<Ident>,
     used: BTreeSet<Ident>,
-    /// Whether the code may skip the rest of a loop's body.
-    pub(super) has_continue: bool,
 }
 
 impl Variables {
@@ -32,10 +30,6 @@ impl<'ast> Visit<'ast> for Variables {
 
     fn visit_expr_path(&mut self, path: &'ast ExprPath) {
         self.used.extend(path.path.get_ident().cloned());
-    }
-
-    fn visit_expr_continue(&mut self, _: &'ast ExprContinue) {
-        self.has_continue = true;
     }
 }
 
