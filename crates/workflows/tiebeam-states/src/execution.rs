@@ -11,6 +11,7 @@ mod callbacks;
 mod checkpoint;
 mod children;
 mod compensation;
+mod environment;
 mod event;
 mod failed_map;
 mod files;
@@ -33,7 +34,10 @@ pub use self::abandon::PlanError;
 use self::branch::{Branch, BranchId, Purpose};
 pub use self::callbacks::CallbackTarget;
 use self::compensation::{CompensableTask, Undoing};
+pub use self::environment::Environment;
+use self::environment::Environments;
 pub use self::event::{Event, Outcome, Output, TaskId, TaskRequest, TimerId};
+use self::keys::RequestKey;
 use self::map_run::MapRuns;
 pub use self::map_run::{
     IterationCount, IterationReport, MapRunReport, MapRunUpdate, RunState, RunStatus, iteration_arn, iteration_name,
@@ -88,6 +92,9 @@ pub struct Execution {
     entries: u64,
     /// The number in the idempotency key of each entry that may still need one.
     key_numbers: BTreeMap<u64, u64>,
+    /// The keys that don't follow from their number alone, by entry.
+    request_keys: BTreeMap<u64, RequestKey>,
+    environments: Environments,
     /// An upper bound of the memory of all values and branches that states have created.
     created_bytes: usize,
     branches: BTreeMap<BranchId, Branch>,
@@ -140,6 +147,8 @@ impl Execution {
             last_id: 0,
             entries: 0,
             key_numbers: BTreeMap::new(),
+            request_keys: BTreeMap::new(),
+            environments: Environments::default(),
             created_bytes: 0,
             branches: BTreeMap::new(),
             ready: VecDeque::new(),

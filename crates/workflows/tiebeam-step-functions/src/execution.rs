@@ -233,7 +233,9 @@ pub(crate) async fn redrive(api: &Api, request: Redrive) -> Answer {
         api.workflows.redrive(id, &token).await
     };
     match done {
-        Err(error @ OperateError::Status { .. }) => return Err(refused(error.to_string())),
+        Err(error @ (OperateError::Status { .. } | OperateError::Replaced { .. })) => {
+            return Err(refused(error.to_string()));
+        }
         done => done?,
     }
 

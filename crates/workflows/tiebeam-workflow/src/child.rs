@@ -9,7 +9,7 @@ use bytes::Bytes;
 
 use crate::client::replace::{Successor, successor_id};
 use crate::client::{
-    ForkError, OperateError, ReplacementKeys, StartDeployedError, StartError, Started, Workflows, WorkflowsError,
+    OperateError, ReplacementKeys, StartDeployedError, StartError, Started, Workflows, WorkflowsError,
 };
 use crate::command::Refusal;
 use crate::failure::Failure;
@@ -25,6 +25,13 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// How long a parent waits for the end of a child that it has cancelled, to resolve it if it fails instead.
 const CANCEL_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The id of a parent is between these two in the reason with which it cancels a child.
+const CANCEL_PREFIX: &str = "workflow ";
+const CANCEL_SUFFIX: &str = " doesn't wait for it any more";
+
+/// The id of a parent follows this in the note with which it resolves a child.
+const RESOLUTION_PREFIX: &str = "left to its parent ";
 
 /// A workflow that another workflow starts.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -77,8 +84,8 @@ impl ChildWorkflow {
 
     /// Starts the child as `id` unless it exists, and returns the instance to wait for.
     ///
-    /// `earlier` is a child that has begun the same work. If it completes, it is that instance. Otherwise the new child
-    /// replaces it.
+    /// `earlier` is a child that has begun this work. If it completes with the same input, it is that instance.
+    /// Otherwise the new child replaces it.
     pub(crate) async fn start(
         &self,
         parent: &Parent<'_>,
@@ -88,14 +95,25 @@ impl ChildWorkflow {
         let workflows = parent.workflows;
         if let Some(earlier) = earlier
             && details(workflows, id).await.is_none()
-            && let Some(earlier) = wait_until_stopped(parent, &newest(workflows, earlier).await).await
+            && let Some(first) = details(workflows, earlier).await
+            && let Some(newest) = wait_until_stopped(parent, &newest(workflows, earlier).await).await
         {
-            if earlier.view.status == Status::Completed {
-                tracing::debug!(child = earlier.view.id, parent = parent.id, "earlier child has completed the work");
-                return Ok((earlier.view.id, Started::Before(Status::Completed)));
+            // An operator may have corrected the input of the child.
+            let has_input = !first.has_history || first.input == self.input || newest.input == self.input;
+            let status = newest.view.status;
+            if status == Status::Completed && has_input {
+                tracing::debug!(child = newest.view.id, parent = parent.id, "earlier child has completed the work");
+                return Ok((newest.view.id, Started::Before(status)));
             }
-            let started = self.replace(parent, &earlier, id).await;
-            return Ok((id.to_owned(), started.map_err(|error| ChildError::Refused(error.to_string()))?));
+
+            return match self.replace(parent, &newest, id).await {
+                Ok(started) => Ok((id.to_owned(), started)),
+                Err(error) if error.lacks_keys() && has_input => {
+                    tracing::info!(child = newest.view.id, %error, "child continues with its old version, to keep its keys");
+                    Ok((newest.view.id, Started::Before(status)))
+                }
+                Err(error) => Err(ChildError::Refused(error.to_string())),
+            };
         }
 
         Ok((id.to_owned(), self.start_anew(workflows, id, parent.earliest_ms).await?))
@@ -141,7 +159,7 @@ impl ChildWorkflow {
         workflows.start_not_before(vec![new], earliest_ms).await.pop().expect("one result for each")
     }
 
-    /// Starts the child as `id` in place of `old`, with the keys of `old` if they can be had.
+    /// Starts the child as `id` in place of `old`, with the keys of `old`.
     async fn replace(&self, parent: &Parent<'_>, old: &InstanceDetails, id: &str) -> Result<Started, OperateError> {
         let version = match self.origin {
             Origin::Deployed { version } => version,
@@ -155,8 +173,8 @@ impl ChildWorkflow {
         };
 
         let replaced = match until_decided(id, || start(ReplacementKeys::Inherited)).await {
-            Err(OperateError::NotReplaced { reason, .. }) if matches!(*reason, ForkError::KeysUnknown(_)) => {
-                tracing::warn!(child = old.view.id, %reason, "child starts anew with new idempotency keys");
+            Err(error) if error.lacks_keys() && !until_answered(id, || parent.workflows.has_version_5(id)).await => {
+                tracing::warn!(child = old.view.id, "child gets new idempotency keys until the upgrade is finalized");
                 until_decided(id, || start(ReplacementKeys::New)).await
             }
             replaced => replaced,
@@ -223,7 +241,7 @@ impl ChildWorkflow {
             // An operator or an earlier proposal may have been faster.
             Err(OperateError::Status { status, .. }) if status != child.view.status => true,
             Err(error) => {
-                tracing::debug!(child = id, parent = parent.id, %error, "child can't be revived");
+                tracing::warn!(child = id, parent = parent.id, %error, "child can't be revived, so its task fails");
                 false
             }
             Ok(()) => {
@@ -283,11 +301,7 @@ async fn until_decided<T, F: Future<Output = Result<T, OperateError>>>(
 
 /// Returns the last instance in the line of replacements that begins with `id`.
 async fn newest(workflows: &Workflows, id: &str) -> String {
-    let mut id = id.to_owned();
-    while let Some(replacement) = until_answered(&id, || workflows.replacement_of(&id)).await {
-        id = replacement;
-    }
-    id
+    until_answered(id, || workflows.newest_replacement(id)).await
 }
 
 /// Waits until a child has ended or is stuck. Returns `None` if it was removed.
@@ -331,7 +345,13 @@ pub(crate) async fn abandon(workflows: Workflows, id: String, parent: String) {
 }
 
 fn cancel_reason(parent: &str) -> String {
-    format!("workflow {parent} doesn't wait for it any more")
+    format!("{CANCEL_PREFIX}{parent}{CANCEL_SUFFIX}")
+}
+
+/// Returns the parent that has cancelled `child`, or has taken over its failure.
+pub(crate) fn responsible_parent(child: &InstanceDetails) -> Option<&str> {
+    let resolved_by = child.resolution.as_deref().and_then(|note| note.strip_prefix(RESOLUTION_PREFIX));
+    resolved_by.or_else(|| Some(child.view.error.strip_suffix(CANCEL_SUFFIX)?.split_once(CANCEL_PREFIX)?.1))
 }
 
 /// Takes a child off the dead letters if it has failed. If the failure matters, the parent becomes one.
@@ -341,7 +361,7 @@ async fn resolve_failure(workflows: &Workflows, child: &InstanceDetails, parent:
     }
 
     let id = &child.view.id;
-    let note = format!("left to its parent {parent}");
+    let note = format!("{RESOLUTION_PREFIX}{parent}");
     if let Err(error) = until_decided(id, || workflows.resolve(id, &note)).await {
         tracing::debug!(child = id, %error, "failed child not resolved");
     }

@@ -22,6 +22,7 @@ mod dropped_signals;
 mod execution;
 mod failures;
 mod instance;
+mod needed;
 mod parked;
 mod recorder;
 mod remote;

@@ -24,12 +24,14 @@ use tiebeam_wire::checksum::crc32c;
 pub(crate) use self::checkpoint::CheckpointError;
 use self::checkpoint::Uncompacted;
 use self::predecessors::Predecessors;
+pub(crate) use self::predecessors::request_id;
 use crate::compaction::{self, CHECKPOINT};
 use crate::compensation::{Action, Request};
 use crate::event::{Event, StepId};
 use crate::failure::Failure;
 use crate::limits::JOURNAL_FULL;
 use crate::partition::{LoadedInstance, Start};
+use crate::seed_secret::SeedSecret;
 use crate::task::{AWS_ARN_PREFIX, START_EXECUTION_PREFIX};
 
 /// The error of an instance that took longer than its state machine allows.
@@ -37,6 +39,10 @@ pub(crate) const TIMED_OUT: &str = "States.Timeout: the workflow took longer tha
 
 /// The name of the signal that changes the limits of a map run, and of the step that records it in the journal.
 pub(crate) const UPDATE_MAP_RUN: &str = "tiebeam.update-map-run";
+
+/// The name of the step that precedes the reported failure of a callback. Its result is the number of the task. A retry
+/// of the instance undoes only the failure, so the callback gets a new request then.
+const REQUEST_ENDED: &str = "tiebeam.request-ended";
 
 /// The upper half of the second word of a seed, if its execution has [`Revision::Second`]. Earlier seeds are random.
 const SECOND_REVISION_MARK: u64 = u32::from_be_bytes(*b"REV2") as u64;
@@ -75,6 +81,7 @@ pub(crate) struct ExecutionState {
     /// Whether the last event was a failure or a cancellation. A retry that leaves this event in place is a redrive.
     has_failed: bool,
     records_iterations: bool,
+    records_environments: bool,
     events_max: u64,
     /// The parts of an archive or a checkpoint that a replay has passed.
     parts: Vec<u8>,
@@ -194,6 +201,7 @@ impl ExecutionState {
             retried_ms: 0,
             has_failed: false,
             records_iterations: false,
+            records_environments: false,
             events_max: EVENTS_MAX,
             parts: Vec::new(),
             offers: BTreeMap::new(),
@@ -213,7 +221,13 @@ impl ExecutionState {
         self.records_iterations = true;
     }
 
-    fn new_execution(&self, seed: [u64; 2]) -> Execution {
+    /// Makes the interpreter keep the data with which a replacement computes the same values. Must be called before the
+    /// first event.
+    pub(crate) const fn record_environments(&mut self) {
+        self.records_environments = true;
+    }
+
+    fn new_execution(&mut self, seed: [u64; 2]) -> Execution {
         let identity = Identity { seed, ..self.identity.clone() };
         let revision = match seed[1] >> 32 {
             FOURTH_REVISION_MARK => Revision::Fourth,
@@ -228,6 +242,10 @@ impl ExecutionState {
         if self.records_iterations {
             execution.record_iterations();
         }
+        if self.records_environments {
+            execution.record_environments();
+        }
+        execution.inherit_environments(std::mem::take(&mut self.predecessors.inheritance.environments));
         execution
     }
 
@@ -305,6 +323,9 @@ impl ExecutionState {
             Event::StepCompleted { step, result, .. } if step.name == UPDATE_MAP_RUN => {
                 return Ok(self.update_map_run(at_ms, result));
             }
+            Event::StepCompleted { step, result, .. } if step.name == REQUEST_ENDED => {
+                return self.end_request(result).map(|()| None);
+            }
             Event::TaskDropped { task } => return Ok(self.release_task(TaskId(*task))),
             Event::Retried { .. } => return Ok(self.retry(at_ms, had_failed)),
             _ if let Some(request) = Request::from_event(event) => return Ok(self.obey(at_ms, request.action)),
@@ -338,6 +359,15 @@ impl ExecutionState {
         self.offers.get(&task.0).cloned()
     }
 
+    fn end_request(&mut self, task: &[u8]) -> Result<(), Mismatch> {
+        let task = task.first_chunk().ok_or_else(|| Mismatch { what: "an unreadable end of a request".to_owned() })?;
+        let task = self.find_task(u64::from_be_bytes(*task))?;
+        if let Some(execution) = &mut self.execution {
+            execution.end_request(task);
+        }
+        Ok(())
+    }
+
     /// A task that is dropped while the execution still needs it was released, and waits for another worker.
     fn release_task(&mut self, task: TaskId) -> Option<Work> {
         self.tasks.get(&task)?;
@@ -359,7 +389,9 @@ impl ExecutionState {
         self.retried_ms = at_ms;
         if !is_redrive {
             self.postpone_deadlines(at_ms);
-            return None;
+            let mut execution = self.execution.take()?;
+            execution.restart_ended_requests(at_ms);
+            return Some(Work { execution, input: None, is_done: false });
         }
         let mut execution = self.execution.take()?;
         if execution.redrive(at_ms) {
@@ -577,6 +609,19 @@ pub(crate) fn execution_started(version: ClusterVersion) -> Event {
     Event::ExecutionStarted { seed: [tiebeam_world::random(), (mark << 32) | (tiebeam_world::random() >> 32)] }
 }
 
+/// As [`execution_started`], with a seed that follows from the secret of the partition. So an instance that starts again
+/// after a restore has the same tokens and random values under its keys. Only cluster version 5 has such secrets.
+pub(crate) fn repeatable_start(secret: &SeedSecret, id: &str, start: &Start) -> Event {
+    let [first, second] = secret.derive(&[id.as_bytes(), start.definition.as_bytes(), &start.input]);
+    Event::ExecutionStarted { seed: [first, (FOURTH_REVISION_MARK << 32) | (second >> 32)] }
+}
+
+/// Returns the event that precedes the reported failure of a callback.
+pub(crate) fn request_ended(TaskId(task): TaskId) -> Event {
+    let step = StepId { name: REQUEST_ENDED.to_owned(), occurrence: 1 };
+    Event::StepCompleted { step, attempt: 1, result: Bytes::copy_from_slice(&task.to_be_bytes()) }
+}
+
 /// Returns a time by which the state machine's `TimeoutSeconds` have passed, without a replay. It is later than the
 /// timer if the instance was retried or compacted.
 pub(crate) fn latest_deadline_ms(machine: &StateMachine, load: &LoadedInstance) -> Option<i64> {
@@ -650,6 +695,13 @@ mod tests {
         {
             assert!(matches!(execution_started(version), Event::ExecutionStarted { seed } if seed[1] >> 32 == mark));
         }
+    }
+
+    #[test]
+    fn end_of_a_request_is_golden() {
+        let step = StepId { name: "tiebeam.request-ended".to_owned(), occurrence: 1 };
+        let result = Bytes::from_static(&[0, 0, 0, 0, 0, 0, 1, 2]);
+        assert_eq!(request_ended(TaskId(258)), Event::StepCompleted { step, attempt: 1, result });
     }
 
     /// Fails if the name of a map run or the form of its update changes, since journals have both.

@@ -1,17 +1,20 @@
 //! The idempotency keys and results that a replacement takes over from the instance that it replaces.
 //!
 //! The number in a task's key counts the states that were entered, so it changes with the definition. A replacement
-//! therefore gets a table, and finds each task in it by the name of its state. The table is at the beginning of its
-//! journal, since the old instance may be removed. It needs cluster version 5.
+//! therefore gets a table, and finds each task in it by the name of its state and by its request. A position would say
+//! nothing: the input, a file of items or the answer of a service may have been corrected meanwhile.
+//!
+//! The table is at the beginning of its journal, since the old instance may be removed. It needs cluster version 5.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
+use tiebeam_states::execution::Environment;
 use tiebeam_wire::codec::{self, DecodeError};
 
 use crate::compaction;
-use crate::event::{Event, StepId};
+use crate::event::Event;
 
 /// The name of the steps whose results are the parts of an encoded [`Inheritance`].
 pub(crate) const INHERITANCE: &str = "tiebeam.inheritance";
@@ -22,64 +25,61 @@ const VERSION: u8 = 1;
 /// The steps or tasks that earlier instances have begun and not undone. The order of the fields is part of the format.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Inheritance {
-    /// The keys of the steps of code.
-    pub(crate) steps: BTreeMap<StepId, String>,
-    /// Whether the replacement has another input, in which the items of a map may have moved.
-    has_new_input: bool,
     /// The tasks that the replacement hasn't reached yet, in the order in which they began.
-    unclaimed: BTreeMap<Identity, VecDeque<EarlierTask>>,
-    /// The tasks that it has reached, by its own entry into their state.
+    unclaimed: BTreeMap<RequestId, VecDeque<EarlierTask>>,
+    /// The tasks that an execution has reached, by its own entry into their state.
     claimed: BTreeMap<u64, EarlierTask>,
+    /// The random numbers, times and ids with which an execution computes the same requests. Its interpreter takes them
+    /// when it starts.
+    pub(crate) environments: Vec<Environment>,
 }
 
-/// A task of an earlier instance. The order of the fields is part of the format.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// The tasks or steps of two instances do the same work if this is equal. The order of the fields is part of the format.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct RequestId {
+    /// The name of the state or step.
+    pub(crate) name: String,
+    /// The hash of its input.
+    pub(crate) hash: u64,
+}
+
+/// A task or a step of an earlier instance. The order of the fields is part of the format.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct EarlierTask {
-    pub(crate) site: TaskSite,
-    /// Its idempotency key, or the id of its child. A task with a token has none: a service that remembers the key
-    /// would ignore the new token.
+    /// Its idempotency key, or the id of its child. `None` if the request must not be repeated.
     pub(crate) key: Option<String>,
-    /// The result of a worker, a callback or a child. No key protects these, so they aren't asked again.
+    /// A result that no repetition of the request would give: that of a worker, a callback, a child or a signal.
     pub(crate) result: Option<Bytes>,
 }
 
-/// Where an execution runs a task. The order of the fields is part of the format.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct TaskSite {
-    pub(crate) state: String,
-    /// The index of the item in each map around the state.
-    pub(crate) items: Vec<usize>,
-    /// The hash of the task's input, without its token.
-    pub(crate) input_hash: u64,
-}
-
-/// The tasks of two instances do the same work if this is equal. The order of the variants is part of the format.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-enum Identity {
-    Position { state: String, items: Vec<usize> },
-    Input { state: String, hash: u64 },
-}
-
 impl Inheritance {
-    /// Makes an empty table for a replacement with another input.
-    pub(crate) fn for_new_input() -> Self {
-        Self { has_new_input: true, ..Self::default() }
-    }
-
     pub(crate) fn is_empty(&self) -> bool {
-        self.steps.is_empty() && self.unclaimed.is_empty() && self.claimed.is_empty()
+        self.unclaimed.is_empty() && self.claimed.is_empty() && self.environments.is_empty()
     }
 
     /// Adds a task behind those that do the same work.
-    pub(crate) fn push(&mut self, task: EarlierTask) {
-        self.unclaimed.entry(self.identity(&task.site)).or_default().push_back(task);
+    pub(crate) fn push(&mut self, request: RequestId, task: EarlierTask) {
+        self.unclaimed.entry(request).or_default().push_back(task);
     }
 
-    /// Gives the state entry `entry` the first task that has done its work, unless it has one.
-    pub(crate) fn claim(&mut self, entry: u64, site: &TaskSite) -> Option<&EarlierTask> {
+    /// Adds the tasks that an earlier replacement has inherited and not reached.
+    pub(crate) fn push_unclaimed(&mut self, earlier: &Self) {
+        for (request, tasks) in &earlier.unclaimed {
+            for task in tasks {
+                self.push(request.clone(), task.clone());
+            }
+        }
+    }
+
+    /// Removes the first task that has sent `request`.
+    pub(crate) fn take(&mut self, request: &RequestId) -> Option<EarlierTask> {
+        self.unclaimed.get_mut(request)?.pop_front()
+    }
+
+    /// Gives the state entry `entry` the first task that has sent its request, unless it has one.
+    pub(crate) fn claim(&mut self, entry: u64, request: &RequestId) -> Option<&EarlierTask> {
         if !self.claimed.contains_key(&entry) {
-            let identity = self.identity(site);
-            let task = self.unclaimed.get_mut(&identity)?.pop_front()?;
+            let task = self.take(request)?;
             self.claimed.insert(entry, task);
         }
         self.claimed(entry)
@@ -89,17 +89,9 @@ impl Inheritance {
         self.claimed.get(&entry)
     }
 
-    pub(crate) fn unclaimed(&self) -> impl Iterator<Item = &EarlierTask> {
-        self.unclaimed.values().flatten()
-    }
-
-    fn identity(&self, site: &TaskSite) -> Identity {
-        let state = site.state.clone();
-        if self.has_new_input && !site.items.is_empty() {
-            Identity::Input { state, hash: site.input_hash }
-        } else {
-            Identity::Position { state, items: site.items.clone() }
-        }
+    /// Returns whether a task has started the child `id`.
+    pub(crate) fn has_child(&self, id: &str) -> bool {
+        self.unclaimed.values().flatten().chain(self.claimed.values()).any(|task| task.key.as_deref() == Some(id))
     }
 
     /// Returns the events with which the journal of a replacement begins.
@@ -124,39 +116,29 @@ mod tests {
     use super::*;
     use crate::limits::STEP_BYTES_MAX;
 
-    fn task(item: usize, input_hash: u64, key: &str) -> EarlierTask {
-        let site = TaskSite { state: "s".to_owned(), items: vec![item], input_hash };
-        EarlierTask { site, key: Some(key.to_owned()), result: None }
+    fn request(hash: u64) -> RequestId {
+        RequestId { name: "s".to_owned(), hash }
     }
 
-    fn claim(inheritance: &mut Inheritance, entry: u64, item: usize, input_hash: u64) -> Option<String> {
-        inheritance.claim(entry, &task(item, input_hash, "").site)?.key.clone()
+    fn task(key: &str) -> EarlierTask {
+        EarlierTask { key: Some(key.to_owned()), result: None }
     }
 
     #[test]
-    fn each_key_goes_to_one_entry_in_the_order_of_a_loop() {
+    fn each_key_goes_to_one_entry_that_sends_the_same_request() {
         let mut inheritance = Inheritance::default();
-        inheritance.push(task(0, 1, "first"));
-        inheritance.push(task(0, 2, "second"));
+        inheritance.push(request(1), task("removed"));
+        inheritance.push(request(2), task("first"));
+        inheritance.push(request(2), task("second"));
 
-        let keys = [7, 7, 8, 9].map(|entry| claim(&mut inheritance, entry, 0, 3));
+        let keys = [7, 7, 8, 9].map(|entry| inheritance.claim(entry, &request(2)).and_then(|task| task.key.clone()));
         assert_eq!(keys.each_ref().map(Option::as_deref), [Some("first"), Some("first"), Some("second"), None]);
-    }
-
-    #[test]
-    fn item_that_has_moved_in_a_new_input_keeps_its_key() {
-        let mut inheritance = Inheritance::for_new_input();
-        inheritance.push(task(0, 10, "removed"));
-        inheritance.push(task(1, 11, "moved"));
-
-        assert_eq!(claim(&mut inheritance, 1, 0, 11).as_deref(), Some("moved"));
-        assert_eq!(claim(&mut inheritance, 2, 1, 12), None);
     }
 
     #[test]
     fn table_that_is_larger_than_an_event_is_read_back() {
         let mut inheritance = Inheritance::default();
-        inheritance.push(EarlierTask { result: Some(vec![b'1'; STEP_BYTES_MAX].into()), ..task(0, 1, "k") });
+        inheritance.push(request(1), EarlierTask { result: Some(vec![b'1'; STEP_BYTES_MAX].into()), ..task("k") });
 
         let events = inheritance.to_events();
         assert_eq!(events.len(), 2);
@@ -165,12 +147,13 @@ mod tests {
 
     #[test]
     fn encoding_matches_golden_bytes() {
+        let environment = r#"{"site":1,"random":[2,3],"now_ms":4,"context":["5"],"token":"t"}"#;
         let mut inheritance = Inheritance::default();
-        inheritance.steps.insert(StepId { name: "a".to_owned(), occurrence: 2 }, "b".to_owned());
-        inheritance.push(task(3, 4, "k"));
+        inheritance.push(request(4), task("k"));
+        inheritance.environments.push(serde_json::from_str(environment).unwrap());
 
-        let steps = [1, 1, b'a', 2, 1, b'b'];
-        let unclaimed = [1, 0, 1, b's', 1, 3, 1, 1, b's', 1, 3, 4, 1, 1, b'k', 0];
-        assert_eq!(codec::encode(VERSION, &inheritance), [&[1][..], &steps, &[0], &unclaimed, &[0]].concat());
+        let unclaimed = [1, 1, b's', 4, 1, 1, 1, b'k', 0];
+        let environments = [1, 1, 2, 3, 8, 1, 1, b'5', 1, 1, b't'];
+        assert_eq!(codec::encode(VERSION, &inheritance), [&[1][..], &unclaimed, &[0], &environments].concat());
     }
 }

@@ -52,6 +52,7 @@ mod replica;
 mod retention;
 mod retry;
 mod search;
+mod seed_secret;
 mod signal;
 mod single_task;
 mod start_request;

@@ -4,11 +4,12 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use tiebeam_wire::codec::{self, DecodeError};
 
-use crate::command::{Append, Command, Fork, StartInstance};
+use crate::command::{Append, Command, Fork, Message, StartInstance, TaskReport};
 use crate::compaction::Compaction;
 use crate::continuation::{self, FIRST_RUN};
 use crate::event::Event;
 use crate::search::Attributes;
+use crate::seed_secret::SeedSecret;
 
 /// First byte of a list of operations in the log.
 pub(crate) const OPERATIONS_VERSION: u8 = 4;
@@ -72,6 +73,14 @@ pub(crate) enum Operation {
         position: u32,
         at_ms: i64,
     },
+    /// Keeps the outcome of a callback for which the instance may wait later.
+    KeepReport {
+        id: String,
+        token: String,
+        report: TaskReport,
+    },
+    /// Sets the secret of the partition, unless it has one.
+    SetSeedSecret(SeedSecret),
 }
 
 /// The order of the fields is part of the format.
@@ -141,7 +150,7 @@ impl Operation {
 
     /// Returns whether the replicas of cluster version 4 don't know the operation.
     pub(crate) const fn needs_version_5(&self) -> bool {
-        matches!(self, Self::Retry { .. } | Self::Revive { .. })
+        matches!(self, Self::Retry { .. } | Self::Revive { .. } | Self::KeepReport { .. } | Self::SetSeedSecret(_))
     }
 
     /// Returns the id of the instance that this starts, if it starts one.
@@ -156,6 +165,8 @@ impl Operation {
             | Self::Redrive { .. }
             | Self::Retry { .. }
             | Self::Revive { .. }
+            | Self::KeepReport { .. }
+            | Self::SetSeedSecret(_)
             | Self::Signal(_)
             | Self::OfferSignals { .. }
             | Self::ForgetFailures { .. } => None,
@@ -182,6 +193,11 @@ impl Operation {
             }
             Self::Compact(compaction) => compaction.history.len() + compaction.checkpoint.len(),
             Self::OfferSignals { id } | Self::Retry { id, .. } | Self::Revive { id, .. } => id.len(),
+            Self::KeepReport { id, token, report } => {
+                let message = Message::ReportTask { token: token.clone(), at_ms: 0, report: report.clone() };
+                id.len() + message.approximate_bytes()
+            }
+            Self::SetSeedSecret(secret) => size_of_val(secret),
             Self::ForgetFailures { before } => size_of_val(before),
             Self::AppendToRun { append, .. } => {
                 append.id.len() + append.events.iter().map(Event::approximate_bytes).sum::<usize>()
@@ -204,10 +220,17 @@ mod tests {
     use crate::partition::Partition;
 
     #[test]
-    fn retry_and_revive_are_golden_and_need_cluster_version_5() {
+    fn newest_operations_are_golden_and_need_cluster_version_5() {
         let retry = Operation::Retry { id: "i".to_owned(), at_ms: 1 };
         let revive = Operation::Revive { id: "i".to_owned(), position: 3, at_ms: 1 };
-        for (operation, golden) in [(retry, &[7, 1, 11, 1, b'i', 2][..]), (revive, &[7, 1, 12, 1, b'i', 3, 2])] {
+        let report = TaskReport::Succeeded { output: "7".into() };
+        let keep = Operation::KeepReport { id: "i".to_owned(), token: "t".to_owned(), report };
+        for (operation, golden) in [
+            (retry, &[7, 1, 11, 1, b'i', 2][..]),
+            (revive, &[7, 1, 12, 1, b'i', 3, 2]),
+            (keep, &[7, 1, 13, 1, b'i', 1, b't', 1, 1, b'7']),
+            (Operation::SetSeedSecret(SeedSecret([1, 2, 3, 4])), &[7, 1, 14, 1, 2, 3, 4]),
+        ] {
             let entry = Operation::encode_all(&[operation]);
             assert_eq!(entry, golden);
             assert!(Partition::new().admit(&entry, ClusterVersion::V4).is_err());

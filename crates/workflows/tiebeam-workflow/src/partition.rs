@@ -37,6 +37,7 @@ mod overload;
 mod own_entries;
 mod peek_keys;
 mod received;
+mod reports;
 mod restoration;
 mod retention;
 mod rows;
@@ -233,6 +234,8 @@ impl Partition {
             Operation::Redrive { id, token, at_ms } => self.redrive(&id, token, at_ms),
             Operation::Retry { id, at_ms } => self.retry(&id, at_ms, Journal::failure_point),
             Operation::Revive { id, position, at_ms } => self.revive(&id, position, at_ms),
+            Operation::KeepReport { id, token, report } => self.keep_report(&id, token, report),
+            Operation::SetSeedSecret(secret) => self.set_seed_secret(&secret),
             Operation::Compact(compaction) => self.compact(&compaction),
             Operation::OfferSignals { id } => self.offer_signals(&id),
             Operation::ForgetFailures { before } => self.forget_failures(before),
@@ -607,6 +610,7 @@ impl Partition {
             awaited: instance.awaited.clone(),
             woken_ms: instance.woken_ms,
             source: source.map(str::to_owned),
+            seed_secret: source.and_then(|_| self.seed_secret()),
         }
     }
 }

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use tiebeam_wire::codec::{self, DecodeError};
 
+use crate::command::TaskReport;
 use crate::query::{InstanceDetails, InstanceFilter, Status};
 use crate::signal::UnreadSignal;
 use crate::statistics::Statistics;
@@ -76,6 +77,8 @@ pub(crate) enum IndexQuery {
     Waiting { id: String },
     // Needs cluster version 4.
     Signals { id: String },
+    // Needs cluster version 5.
+    Reports { id: String },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -91,6 +94,8 @@ pub(crate) enum IndexAnswer {
     Refused(String),
     Waiting(Waiting),
     Signals(Option<Vec<UnreadSignal>>),
+    /// The outcomes of callbacks, with their tokens.
+    Reports(Vec<(String, TaskReport)>),
 }
 
 impl Default for Search {

@@ -7,6 +7,7 @@ use tiebeam_states::definition::{Location, Map, Reader, Resource, State, StateKi
 use tiebeam_states::execution::TaskRequest;
 use tiebeam_states::value::Value;
 
+use crate::command::TaskReport;
 use crate::limits::{ACTIVITY_NAME_BYTES_MAX, NAME_BYTES_MAX};
 
 /// The resource of a task whose input describes an HTTP request, as in AWS Step Functions.
@@ -31,6 +32,20 @@ const PATTERNS: [&str; 3] = [".sync", ".sync:2", ".waitForTaskToken"];
 /// The prefix of the Amazon resource names of executions, state machines and activities. Region and account are fixed,
 /// because Tiebeam has neither.
 pub const AWS_ARN_PREFIX: &str = "arn:aws:states:local:000000000000:";
+
+/// Returns whether a report ends its task.
+pub(crate) fn is_task_outcome(report: &TaskReport) -> bool {
+    match report {
+        TaskReport::Succeeded { .. } => true,
+        TaskReport::Failed { error, .. } => error != TASK_NOT_SENT,
+        TaskReport::Alive => false,
+    }
+}
+
+/// Returns the id of the instance that has made a token.
+pub(crate) fn token_owner(token: &str) -> Option<&str> {
+    token.rsplit_once('/').map(|(id, _)| id)
+}
 
 /// Returns the state machine that a task starts, with its version or alias if the task names one.
 pub(crate) fn child_machine(request: &TaskRequest) -> Option<(&str, Option<&str>)> {
@@ -59,7 +74,8 @@ pub trait TaskRunner: Send + Sync + 'static {
 #[derive(Clone, Debug, PartialEq)]
 pub struct TaskCall {
     /// The idempotency key, `<instance>/<number>`: the same for every attempt on every node, and another one when the
-    /// execution comes to the state again. That of a compensation ends with `/undo`.
+    /// execution comes to the state again. That of a compensation ends with `/undo`. A callback gets a new one, which
+    /// ends with a count, after each failure that its service has reported.
     pub key: String,
     /// The state that the task belongs to.
     pub state: Arc<str>,

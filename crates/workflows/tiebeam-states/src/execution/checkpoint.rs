@@ -108,12 +108,16 @@ impl Execution {
         let callbacks: BTreeMap<_, _> = waiting.map(|(id, branch)| (*id, branch.callbacks.clone())).collect();
 
         to.put(&self.key_numbers);
+        to.put(&self.request_keys);
+        to.put(&self.environments);
         to.put(&Random::new(self.identity.seed));
         to.put(&callbacks);
     }
 
     fn decode_repetitions(&mut self, from: &mut Decoder<'_>) -> Option<()> {
         self.key_numbers = from.take()?;
+        self.request_keys = from.take()?;
+        self.environments = from.take()?;
         self.identity.seed = from.take::<Random>()?.seed();
         for (id, callbacks) in from.take::<BTreeMap<BranchId, _>>()? {
             self.branches.get_mut(&id)?.callbacks = callbacks;

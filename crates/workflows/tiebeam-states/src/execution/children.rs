@@ -6,6 +6,7 @@ use std::sync::Arc;
 use super::branch::{
     Branch, BranchId, ChildExecution, Children, Iteration, MapRun, Pending, QueuedItem, Reading, Stream, Tolerance,
 };
+use super::environment::Subject;
 use super::map_run::DISTRIBUTED_CONCURRENCY_MAX;
 use super::states::AttemptValues;
 use super::{Execution, Revision};
@@ -346,7 +347,8 @@ impl Execution {
         map_context: Value,
     ) -> Result<(Value, usize), Failure> {
         let before = self.branches.get_mut(&id).and_then(|branch| branch.map.replace(map_context));
-        let selected = self.evaluate(id, AttemptValues::default(), |scope| {
+        let describe = |(item, _): &(Value, usize)| item.to_string();
+        let selected = self.evaluate_repeatably(id, AttemptValues::default(), Subject::Item, describe, |scope| {
             Ok((scope.template(selector, input, "ItemSelector")?, scope.work.bytes()))
         });
         if let Some(branch) = self.branches.get_mut(&id) {

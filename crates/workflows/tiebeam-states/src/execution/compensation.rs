@@ -196,7 +196,7 @@ impl Execution {
         let input = Value::object([
             ("Input", compensable.input.clone()),
             ("Output", compensable.output.clone()),
-            ("Key", format!("{}/{}", self.identity.id, self.key_number(entry)).into()),
+            ("Key", self.key(entry).into()),
         ]);
         let mut scope = ExpressionScope {
             context: &compensable.context,

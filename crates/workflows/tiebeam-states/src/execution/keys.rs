@@ -9,9 +9,41 @@ use std::sync::Arc;
 use super::branch::{Branch, BranchId};
 use super::{Execution, Revision};
 use crate::definition::Resource;
+use crate::encoding::encoded_struct;
 use crate::random::Random;
 
+/// The facts besides its number on which the idempotency key of a task depends.
+#[derive(Debug, Default)]
+pub(super) struct RequestKey {
+    /// The key that the request had in the execution that this one replaces.
+    inherited: Option<String>,
+    /// The number of earlier requests of the task, each of which has ended with a reported failure.
+    pub(super) renewals: u64,
+    /// Whether the current request must not be repeated, because no report would answer it.
+    pub(super) has_ended: bool,
+}
+
+encoded_struct!(RequestKey: inherited, renewals, has_ended);
+
 impl Execution {
+    /// Returns the idempotency key of the newest request of the task with this [`entry`](super::TaskRequest::entry).
+    #[doc(hidden)]
+    #[must_use]
+    pub fn key(&self, entry: u64) -> String {
+        let own = format!("{}/{}", self.identity.id, self.key_number(entry));
+        match self.request_keys.get(&entry) {
+            Some(RequestKey { renewals: renewals @ 1.., .. }) => format!("{own}/{}", renewals + 1),
+            Some(RequestKey { inherited: Some(key), .. }) => key.clone(),
+            _ => own,
+        }
+    }
+
+    /// Gives the first request of a task the key that it had in the execution that this one replaces.
+    #[doc(hidden)]
+    pub fn inherit_key(&mut self, entry: u64, key: String) {
+        self.request_keys.entry(entry).or_default().inherited = Some(key);
+    }
+
     /// Returns the number in the idempotency key of a task with this [`entry`](super::TaskRequest::entry).
     #[must_use]
     pub fn key_number(&self, entry: u64) -> u64 {
@@ -43,7 +75,10 @@ impl Execution {
     /// Drops the numbers of the branches that have ended.
     pub(super) fn forget_key_numbers(&mut self) {
         let open = self.open_entries();
-        self.key_numbers.retain(|entry, _| open.contains(entry) || self.compensable_tasks.contains_key(entry));
+        let is_needed = |entry: &u64| open.contains(entry) || self.compensable_tasks.contains_key(entry);
+        self.key_numbers.retain(|entry, _| is_needed(entry));
+        self.request_keys.retain(|entry, _| is_needed(entry));
+        self.environments.retain_claims(is_needed);
     }
 
     /// Returns the token of an attempt that shares its token with no other.

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::branch::{BranchId, Pending, Purpose};
+use super::environment::Subject;
 use super::map_run::RunStatus;
 use super::states::{AttemptValues, Templates};
 use super::{Execution, Outcome};
@@ -40,31 +41,33 @@ impl Execution {
         let Some(branch) = self.branches.get(&id) else { return Ok(()) };
         let state = branch.state();
 
-        let (output, assigned) = self.evaluate(id, values, |scope| match state.language {
-            QueryLanguage::Jsonata => {
-                let output = match templates.output {
-                    Some(output) => scope.template(output, scope.input, "Output")?,
-                    None => result.unwrap_or(scope.input).clone(),
-                };
-                Ok((output, assigned(scope, templates.assign, scope.input)?))
-            }
-            QueryLanguage::JsonPath => {
-                let Some(result) = result else {
-                    let selected = scope.select(&state.input_path, scope.input)?;
-                    let assigned = assigned(scope, templates.assign, &selected)?;
-                    return Ok((scope.select(&state.output_path, &selected)?, assigned));
-                };
+        let describe = |(output, assigned): &(Value, Fields)| format!("{output}/{}", Value::from(assigned.clone()));
+        let (output, assigned) =
+            self.evaluate_repeatably(id, values, Subject::Input, describe, |scope| match state.language {
+                QueryLanguage::Jsonata => {
+                    let output = match templates.output {
+                        Some(output) => scope.template(output, scope.input, "Output")?,
+                        None => result.unwrap_or(scope.input).clone(),
+                    };
+                    Ok((output, assigned(scope, templates.assign, scope.input)?))
+                }
+                QueryLanguage::JsonPath => {
+                    let Some(result) = result else {
+                        let selected = scope.select(&state.input_path, scope.input)?;
+                        let assigned = assigned(scope, templates.assign, &selected)?;
+                        return Ok((scope.select(&state.output_path, &selected)?, assigned));
+                    };
 
-                let result = match &state.result_selector {
-                    Some(selector) => scope.template(selector, result, "ResultSelector")?,
-                    None => result.clone(),
-                };
-                let assigned = assigned(scope, templates.assign, &result)?;
-                scope.created_bytes += result_path_bytes(state.result_path.as_ref(), scope.input);
-                let placed = apply_result_path(state.result_path.as_ref(), scope.input, result)?;
-                Ok((scope.select(&state.output_path, &placed)?, assigned))
-            }
-        })?;
+                    let result = match &state.result_selector {
+                        Some(selector) => scope.template(selector, result, "ResultSelector")?,
+                        None => result.clone(),
+                    };
+                    let assigned = assigned(scope, templates.assign, &result)?;
+                    scope.created_bytes += result_path_bytes(state.result_path.as_ref(), scope.input);
+                    let placed = apply_result_path(state.result_path.as_ref(), scope.input, result)?;
+                    Ok((scope.select(&state.output_path, &placed)?, assigned))
+                }
+            })?;
 
         self.exit_state(id, &state, output, assigned, next)
     }

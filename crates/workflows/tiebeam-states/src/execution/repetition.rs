@@ -29,6 +29,23 @@ impl Execution {
         state: &State,
         resource: &Resource,
     ) -> Result<(Arc<str>, Value), Failure> {
+        let (entry, _) = self.entry_and_attempt(id);
+        self.renew_ended_request(entry);
+        let (token, input) = self.evaluate_request(id, state, resource)?;
+
+        let token = self.environments.token(entry).map_or(token, Arc::from);
+        if !has_idempotency_key(resource) {
+            self.environments.release(entry);
+        }
+        Ok((token, input))
+    }
+
+    fn evaluate_request(
+        &mut self,
+        id: BranchId,
+        state: &State,
+        resource: &Resource,
+    ) -> Result<(Arc<str>, Value), Failure> {
         let shows_token = resource.waits_for_token() || resource.waits_for_job();
         let is_repeated = self.revision >= Revision::Fourth && has_idempotency_key(resource);
         let Some(branch) = self.branches.get(&id).filter(|_| is_repeated) else {
@@ -52,10 +69,11 @@ impl Execution {
         Ok((token, input?))
     }
 
-    /// Returns random numbers that are the same for all attempts within one entry into a state.
+    /// Returns random numbers that are the same for all attempts that have one idempotency key.
     pub(super) fn random_of_entry(&self, entry: u64, sequence: Sequence) -> Random {
         let [state, salt] = self.identity.seed;
-        let mut seeds = Random::new([state, salt ^ ((self.key_number(entry) << 2) | sequence as u64)]);
+        let renewals = self.request_keys.get(&entry).map_or(0, |key| key.renewals);
+        let mut seeds = Random::new([state ^ renewals, salt ^ ((self.key_number(entry) << 2) | sequence as u64)]);
         Random::new([seeds.next(), seeds.next()])
     }
 

@@ -6,6 +6,7 @@ use tiebeam_expressions::work::Work;
 use tiebeam_units::timestamp;
 
 use super::branch::{Branch, BranchId, ChildExecution, Pending, Purpose};
+use super::environment::Subject;
 use super::map_run::{iteration_arn, iteration_name};
 use super::test_state::DEFAULT_STATE_NAME;
 use super::{Execution, Revision, TimerId};
@@ -203,7 +204,9 @@ impl Execution {
         state: &State,
         token: Option<&str>,
     ) -> Result<Value, Failure> {
-        self.evaluate(id, AttemptValues { token, ..AttemptValues::default() }, |scope| {
+        let values = AttemptValues { token, ..AttemptValues::default() };
+        let subject = if matches!(state.kind, StateKind::Task(_)) { Subject::Request } else { Subject::Input };
+        self.evaluate_repeatably(id, values, subject, Value::to_string, |scope| {
             let selected = scope.select(&state.input_path, scope.input)?;
             match (&state.parameters, state.language) {
                 (Some(parameters), QueryLanguage::JsonPath) => scope.template(parameters, &selected, "Parameters"),

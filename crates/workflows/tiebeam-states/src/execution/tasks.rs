@@ -152,20 +152,6 @@ impl Execution {
         }
     }
 
-    /// Returns the index of the item in each map around a running task, the innermost first.
-    #[must_use]
-    pub fn item_indexes(&self, task: TaskId) -> Vec<usize> {
-        let mut indexes = Vec::new();
-        let mut branch = self.tasks.get(&task).and_then(|id| self.branches.get(id));
-        while let Some((parent, index)) = branch.and_then(|branch| branch.parent) {
-            branch = self.branches.get(&parent);
-            if branch.is_some_and(|branch| matches!(branch.state().kind, StateKind::Map { .. })) {
-                indexes.push(index);
-            }
-        }
-        indexes
-    }
-
     /// Removes a task that has ended.
     fn end_task(&mut self, task: TaskId) -> Option<(BranchId, TaskTarget)> {
         let found = self.task(task)?;

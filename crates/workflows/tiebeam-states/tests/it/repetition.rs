@@ -21,16 +21,20 @@ struct Attempts {
 }
 
 impl Attempts {
-    fn start(revision: Revision, mut state: serde_json::Value, input: &str) -> Self {
+    fn start(revision: Revision, state: serde_json::Value, input: &str) -> Self {
+        let mut attempts = Self::prepare(revision, state);
+        attempts.handle(Event::Started { input: input.into() });
+        attempts
+    }
+
+    fn prepare(revision: Revision, mut state: serde_json::Value) -> Self {
         state["Type"] = "Task".into();
         state["End"] = true.into();
         let definition = json!({ "QueryLanguage": "JSONata", "StartAt": "A", "States": { "A": state } });
         let machine = Arc::new(StateMachine::new(&Value::parse(&definition.to_string()).unwrap()).unwrap());
         let execution = Execution::new(Arc::clone(&machine), identity(false)).with_revision(revision);
 
-        let mut attempts = Self { machine, execution, now_ms: 0, requests: Vec::new(), pause: None };
-        attempts.handle(Event::Started { input: input.into() });
-        attempts
+        Self { machine, execution, now_ms: 0, requests: Vec::new(), pause: None }
     }
 
     fn handle(&mut self, event: Event) {
@@ -150,6 +154,46 @@ fn reported_failure_does_not_count_for_the_next_attempt_too() {
     attempts.fail();
 
     assert_eq!(attempts.execution.callback_target(&attempts.requests[0].token), None);
+}
+
+#[test]
+fn ended_request_is_followed_by_one_with_another_key_and_token() {
+    let mut attempts = Attempts::start(Revision::Fourth, retried(CALLBACK), "");
+    let entry = attempts.requests[0].entry;
+    let first_key = attempts.execution.key(entry);
+    attempts.execution.end_request(attempts.requests[0].id);
+    attempts.fail();
+
+    // One key that isn't inherited, was never renewed and has ended; no environments; the seed; no callbacks or tasks.
+    let golden = [1, 1, 0, 0, 1, 0, 0, 1, 2, 0, 0];
+    let checkpoint = attempts.execution.checkpoint(&[]);
+    assert_eq!(checkpoint[checkpoint.len() - golden.len()..], golden);
+
+    attempts.restore();
+    attempts.end_pause();
+    assert_eq!(attempts.execution.key(entry), format!("{first_key}/2"));
+    assert_ne!(attempts.requests[1].token, attempts.requests[0].token);
+    assert_ne!(attempts.requests[1].input.get("id"), attempts.requests[0].input.get("id"));
+}
+
+#[test]
+fn inherited_environment_outlasts_a_checkpoint_and_all_attempts() {
+    let mut old = Attempts::prepare(Revision::Third, retried(CALLBACK));
+    old.execution.record_environments();
+    old.handle(Event::Started { input: "".into() });
+
+    let mut new = Attempts::prepare(Revision::Fourth, retried(CALLBACK));
+    new.now_ms = 3_600_000;
+    new.execution.inherit_environments(old.execution.recorded_environments(&|_| true));
+    new.handle(Event::Started { input: "".into() });
+    new.fail();
+    new.restore();
+    new.end_pause();
+
+    assert_eq!(new.requests.len(), 2);
+    for request in &new.requests {
+        assert_eq!((&request.input, &request.token), (&old.requests[0].input, &old.requests[0].token));
+    }
 }
 
 /// Journals have checkpoints, and services have tokens, so later versions must keep both.

@@ -150,12 +150,18 @@ impl Workflows {
             if has_new_input && self.cluster_version(partition_of(new_id)).await? >= ClusterVersion::V3 {
                 attributes.insert(REPLACES_ATTRIBUTE.to_owned(), id.to_owned());
             }
-            self.start_fork(id, Fork { start, events: kept }, attributes).await
+            self.start_fork(id, Fork { start, events: kept }, attributes, Vec::new()).await
         })
     }
 
-    /// Starts an instance that derives from `id`.
-    pub(super) async fn start_fork(&self, id: &str, fork: Fork, attributes: Attributes) -> Result<Started, ForkError> {
+    /// Starts an instance that derives from `id`, and sends it `signals` in the same commit.
+    pub(super) async fn start_fork(
+        &self,
+        id: &str,
+        fork: Fork,
+        attributes: Attributes,
+        signals: Vec<Operation>,
+    ) -> Result<Started, ForkError> {
         let new_id = fork.start.id.clone();
         let name = fork.start.definition.clone();
         let version = fork.start.version;
@@ -167,12 +173,12 @@ impl Workflows {
         };
 
         let partition = partition_of(&new_id);
-        let mut reply = self.operate(partition, operation.clone()).await?;
+        let mut reply = self.operate_before(partition, operation.clone(), &signals).await?;
         if reply == Reply::NotDeployed {
             let definition = self.definition(&name, Some(version)).await?;
             let definition = definition.ok_or_else(|| ForkError::NoDefinition(id.to_owned()))?;
             self.propose(partition, &Command::CopyDefinition(definition)).await?;
-            reply = self.operate(partition, operation).await?;
+            reply = self.operate_before(partition, operation, &signals).await?;
         }
 
         match self.check_existing(&new_id, &name, version, reply).await? {
@@ -180,6 +186,24 @@ impl Workflows {
             Reply::AlreadyStarted { status } => Ok(Started::Before(status)),
             Reply::Refused(refusal) => Err(ForkError::Refused { id: new_id, refusal }),
             other => Err(unexpected_reply(partition, &other).into()),
+        }
+    }
+
+    /// Proposes `first` and `others` for the same entry, and returns the reply to `first`.
+    async fn operate_before(
+        &self,
+        partition: u32,
+        first: Operation,
+        others: &[Operation],
+    ) -> Result<Reply, WorkflowsError> {
+        if others.is_empty() {
+            return self.operate(partition, first).await;
+        }
+
+        let all = std::iter::once(first).chain(others.iter().cloned()).collect();
+        match self.operate_all(partition, all).await? {
+            Reply::Batch(mut replies) if !replies.is_empty() => Ok(replies.swap_remove(0)),
+            other => Ok(other),
         }
     }
 

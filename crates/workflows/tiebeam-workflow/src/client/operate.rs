@@ -70,6 +70,14 @@ pub enum OperateError {
         /// Why the new instance can't be started.
         reason: Box<ForkError>,
     },
+    /// The instance can't run again, because another one has taken over its work.
+    #[error("workflow {id:?} was replaced by {by:?}, so it can't run again; hint: retry or replace that one")]
+    Replaced {
+        /// Which instance.
+        id: String,
+        /// The id of its replacement.
+        by: String,
+    },
     /// The outcome is unknown: the operation may have been applied. Trying again is safe.
     #[error(transparent)]
     Workflows(#[from] WorkflowsError),
@@ -110,6 +118,7 @@ impl OperateError {
 impl Workflows {
     /// Sends a signal to an instance and waits until it is durable. The instance takes it when it waits for a signal of
     /// that name, now or later. Deployed definitions get `payload` as JSON, or as a string if it isn't valid JSON.
+    /// If the instance was replaced, its replacement gets the signal.
     ///
     /// # Errors
     /// [`OperateError`]
@@ -159,6 +168,7 @@ impl Workflows {
     /// # Errors
     /// [`OperateError`]
     pub async fn retry(&self, id: &str) -> Result<(), OperateError> {
+        self.check_not_replaced(id).await?;
         let at_ms = self.timestamp_ms(partition_of(id)).await?;
         let retry = if self.has_version_5(id).await? {
             Operation::Retry { id: id.to_owned(), at_ms }

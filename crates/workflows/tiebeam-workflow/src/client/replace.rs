@@ -4,19 +4,22 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 
 use super::fork::{ForkError, REPLACES_ATTRIBUTE};
+use super::search::unexpected;
 use super::{OperateError, Started, Workflows, WorkflowsError, partition_of};
-use crate::command::{Fork, StartInstance};
+use crate::command::{Fork, Refusal, Reply, StartInstance};
 use crate::compaction::is_compacted;
 use crate::earlier_work;
 use crate::event::RecordedEvent;
 use crate::history::HistoryError;
 use crate::inheritance::Inheritance;
+use crate::operation::{Operation, SendSignal};
 use crate::published::Selection;
 use crate::query::{CODE_VERSION, InstanceDetails, Status};
-use crate::search::Attributes;
+use crate::search::{Attributes, IndexAnswer, IndexQuery};
+use crate::signal::UnreadSignal;
 
 /// The attribute of a replaced instance that names its replacement.
-const REPLACED_BY_ATTRIBUTE: &str = "tiebeam.replaced-by";
+pub(crate) const REPLACED_BY_ATTRIBUTE: &str = "tiebeam.replaced-by";
 
 /// The operation of [`Workflows::replace`] in errors.
 const REPLACED: &str = "replaced";
@@ -25,7 +28,7 @@ const REPLACED: &str = "replaced";
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ReplacementKeys {
-    /// Work that the old instance has begun keeps its key, so that it has no second effect.
+    /// A request that the old instance has sent keeps its key, so that it has no second effect.
     #[default]
     Inherited,
     /// All keys are new, so all effects happen again.
@@ -57,6 +60,7 @@ pub struct Replaced {
 }
 
 /// The start of a replacement, with all defaults applied.
+#[derive(Clone)]
 pub(crate) struct Successor {
     pub(crate) id: String,
     pub(crate) input: Bytes,
@@ -70,9 +74,12 @@ impl Workflows {
     /// Starts the newest version of the workflow that the stuck, failed or cancelled instance `id` ran, and resolves
     /// `id`. A repetition of the call changes nothing.
     ///
-    /// The new instance begins at its start. By default, a step or task that the old instance has begun and not undone
-    /// runs with the same idempotency key. Results of workers, callbacks and children are taken over, and children that
-    /// didn't complete are replaced in turn.
+    /// The new instance begins at its start. By default, a step or task that sends the same request as in the old
+    /// instance has the same idempotency key, unless it was undone. Results of workers, callbacks, signals and children
+    /// are taken over, and children that didn't complete are replaced in turn.
+    ///
+    /// If the old keys can't be known, as after a compaction, a replacement with an [input](Replacement::input) gets new
+    /// ones. One without is refused.
     ///
     /// # Errors
     /// [`OperateError`]
@@ -99,7 +106,14 @@ impl Workflows {
                 selection: Selection::default(),
                 earliest_ms: 0,
             };
-            self.start_successor(&old, successor).await
+            match self.start_successor(&old, successor.clone()).await {
+                // Earlier releases replace only with an input, and always with new keys.
+                Err(error) if error.lacks_keys() && replacement.input.is_some() => {
+                    tracing::warn!(instance = id, %error, "replacement with an input gets new idempotency keys");
+                    self.start_successor(&old, Successor { keys: ReplacementKeys::New, ..successor }).await
+                }
+                replaced => replaced,
+            }
         })
     }
 
@@ -120,6 +134,7 @@ impl Workflows {
             None => self.start_new_successor(old, successor).await?,
         };
 
+        self.pass_on_reports(id, &replaced.id).await?;
         match self.resolve(id, &format!("replaced by {}", replaced.id)).await {
             // An instance that was cancelled or compensated is no dead letter.
             Err(OperateError::Status { status, .. }) if status.is_finished() => Ok(replaced),
@@ -149,13 +164,55 @@ impl Workflows {
         }
 
         tracing::debug!(instance = id, by = new_id, version, keys = ?successor.keys, "instance is replaced");
-        match self.start_fork(id, fork, attributes).await.map_err(|why| not_replaced(id, why))? {
+        let signals = self.signals_to_pass_on(id, &fork.start).await?;
+        let started = self.start_fork(id, fork, attributes, signals).await.map_err(|error| match error {
+            ForkError::Refused { refusal: Refusal::JournalFull { .. }, .. } => {
+                ForkError::KeysUnknown("they don't fit into a journal")
+            }
+            error => error,
+        });
+        match started.map_err(|why| not_replaced(id, why))? {
             Started::Now => Ok(Replaced { id: new_id, version, started: Started::Now }),
             Started::Before(_) => {
                 let existing = self.details(&new_id).await?.ok_or(OperateError::Unknown(new_id))?;
                 self.check_replaces(existing, id).await
             }
         }
+    }
+
+    /// Returns the operations that send the signals which `id` hasn't read to the instance of `start`.
+    async fn signals_to_pass_on(&self, id: &str, start: &StartInstance) -> Result<Vec<Operation>, OperateError> {
+        if !self.has_version_5(id).await? {
+            return Ok(Vec::new());
+        }
+
+        let send = |UnreadSignal { name, payload }| {
+            let id = start.id.clone();
+            let message_id = tiebeam_world::random();
+            Operation::Signal(SendSignal { id, message_id, name, payload, key: None, sent_ms: start.at_ms })
+        };
+        // The others are requests about the maps and compensations of the old instance.
+        let unread = self.unread_signals(id).await?.into_iter().filter(|signal| !signal.name.starts_with("tiebeam."));
+        Ok(unread.map(send).collect())
+    }
+
+    /// Gives `new_id` the reports of callbacks that `id` hasn't handled.
+    async fn pass_on_reports(&self, id: &str, new_id: &str) -> Result<(), WorkflowsError> {
+        if !self.has_version_5(id).await? {
+            return Ok(());
+        }
+
+        let partition = partition_of(id);
+        let reports = match self.query_index(partition, IndexQuery::Reports { id: id.to_owned() }).await? {
+            IndexAnswer::Reports(reports) => reports,
+            other => return Err(unexpected(partition, &other)),
+        };
+        for (token, report) in reports {
+            if let Reply::Refused(refusal) = self.keep_report(new_id, &token, report).await? {
+                tracing::warn!(instance = id, by = new_id, %refusal, "report of a callback can't be passed on");
+            }
+        }
+        Ok(())
     }
 
     async fn name_replacement(&self, id: &str, new_id: &str) -> Result<(), OperateError> {
@@ -179,7 +236,7 @@ impl Workflows {
         };
 
         let inheritance = match successor.keys {
-            ReplacementKeys::Inherited => self.inheritance_of(old, &successor.input).await?,
+            ReplacementKeys::Inherited => self.inheritance_of(old).await?,
             ReplacementKeys::New => Inheritance::default(),
         };
 
@@ -192,8 +249,8 @@ impl Workflows {
         Ok((Fork { start, events }, attributes))
     }
 
-    /// Returns the keys and results that a replacement with `input` inherits from `old`.
-    async fn inheritance_of(&self, old: &InstanceDetails, input: &Bytes) -> Result<Inheritance, ForkError> {
+    /// Returns the keys and results that a replacement inherits from `old`.
+    async fn inheritance_of(&self, old: &InstanceDetails) -> Result<Inheritance, ForkError> {
         let id = &old.view.id;
         if let Some(by) = self.replacement_of(id).await? {
             // That instance has begun work of which this one knows nothing.
@@ -209,16 +266,17 @@ impl Workflows {
 
         let inheritance = if old.is_code() {
             let unreadable = |reason| HistoryError::Replay { id: id.clone(), reason };
-            earlier_work::of_code(id, &journal).map_err(|error| unreadable(error.to_string()))?
+            earlier_work::of_code(old, &journal).map_err(|error| unreadable(error.to_string()))?
         } else if crate::execution::parse(&old.input).is_err() {
             // It was stuck before its first state.
             Inheritance::default()
         } else {
-            let empty = if old.input == input { Inheritance::default() } else { Inheritance::for_new_input() };
-            let read = |source: &str, details: &InstanceDetails, journal: &[RecordedEvent]| {
-                earlier_work::of_execution(source, details, journal, empty)
-            };
-            self.replay(old.clone(), journal, read).await?
+            match self.replay(old.clone(), journal, earlier_work::of_execution).await {
+                Err(HistoryError::Replay { .. }) => {
+                    return Err(ForkError::KeysUnknown("its journal can't be replayed"));
+                }
+                inheritance => inheritance?,
+            }
         };
 
         if !inheritance.is_empty() && !self.has_version_5(id).await? {
@@ -235,9 +293,33 @@ impl Workflows {
         Ok(self.replaces(&new_id, id).await?.then_some(new_id))
     }
 
+    /// Returns the last instance in the line of replacements that begins with `id`.
+    pub(crate) async fn newest_replacement(&self, id: &str) -> Result<String, WorkflowsError> {
+        let mut id = id.to_owned();
+        while let Some(replacement) = self.replacement_of(&id).await? {
+            id = replacement;
+        }
+        Ok(id)
+    }
+
+    /// Refuses to let an instance run again beside its replacement.
+    pub(super) async fn check_not_replaced(&self, id: &str) -> Result<(), OperateError> {
+        match self.replacement_of(id).await? {
+            Some(by) => Err(OperateError::Replaced { id: id.to_owned(), by }),
+            None => Ok(()),
+        }
+    }
+
     async fn replaces(&self, new_id: &str, id: &str) -> Result<bool, WorkflowsError> {
         let attributes = self.attributes(new_id).await?.unwrap_or_default();
         Ok(attributes.get(REPLACES_ATTRIBUTE).is_some_and(|replaced| replaced == id))
+    }
+}
+
+impl OperateError {
+    /// Returns whether a replacement was refused because it can't have the keys of the old instance.
+    pub(crate) fn lacks_keys(&self) -> bool {
+        matches!(self, Self::NotReplaced { reason, .. } if matches!(**reason, ForkError::KeysUnknown(_)))
     }
 }
 

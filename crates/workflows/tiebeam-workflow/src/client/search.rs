@@ -93,6 +93,7 @@ impl Workflows {
     /// # Errors
     /// [`OperateError`]; this needs cluster version 3.
     pub async fn redrive(&self, id: &str, token: &str) -> Result<(), OperateError> {
+        self.check_not_replaced(id).await?;
         let at_ms = self.timestamp_ms(partition_of(id)).await?;
         match self
             .operate(partition_of(id), Operation::Redrive { id: id.to_owned(), token: token.to_owned(), at_ms })

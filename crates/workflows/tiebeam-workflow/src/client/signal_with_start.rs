@@ -5,10 +5,11 @@ use futures::future::BoxFuture;
 use tiebeam_states::definition::search_attributes;
 
 use super::deploy::{unexpected_reply, with_attributes};
-use super::{NewInstance, StartDeployedError, Started, Workflows, partition_of};
-use crate::command::{Command, Definition, Reply, StartInstance};
+use super::{NewInstance, OperateError, StartDeployedError, Started, Workflows, partition_of};
+use crate::command::{Command, Definition, Refusal, Reply, StartInstance};
 use crate::execution::{self, InvalidJson};
 use crate::operation::{Operation, SignalWithStart};
+use crate::query::Status;
 use crate::search::Attributes;
 
 /// Tells code from a deployed definition, which may have the same name.
@@ -76,9 +77,9 @@ impl Workflows {
                 },
                 attributes,
                 message_id: tiebeam_world::random(),
-                name: signal.name,
-                payload: signal.payload,
-                key: signal.idempotency_key,
+                name: signal.name.clone(),
+                payload: signal.payload.clone(),
+                key: signal.idempotency_key.clone(),
             }));
 
             let mut reply = self.operate(partition, operation.clone()).await?;
@@ -94,10 +95,28 @@ impl Workflows {
             match reply {
                 Reply::Started => Ok((Started::Now, version)),
                 Reply::AlreadyStarted { status } => Ok((Started::Before(status), version)),
+                Reply::Refused(Refusal::Finished(status)) => {
+                    Ok((self.signal_replacement(new.id, status, signal).await?, version))
+                }
                 Reply::Refused(refusal) => Err(StartDeployedError::Refused { id: new.id, refusal }),
                 other => Err(unexpected_reply(partition, &other).into()),
             }
         })
+    }
+
+    /// Sends the signal to the replacement of the instance `id`, which has finished with `status`.
+    async fn signal_replacement(
+        &self,
+        id: String,
+        status: Status,
+        signal: StartSignal,
+    ) -> Result<Started, StartDeployedError> {
+        match self.send_signal(&id, &signal.name, signal.payload, signal.idempotency_key.as_deref()).await {
+            Ok(()) => Ok(Started::Before(status)),
+            Err(OperateError::Workflows(error)) => Err(error.into()),
+            Err(OperateError::Refused { refusal, .. }) => Err(StartDeployedError::Refused { id, refusal }),
+            Err(_) => Err(StartDeployedError::Refused { id, refusal: Refusal::Finished(status) }),
+        }
     }
 }
 

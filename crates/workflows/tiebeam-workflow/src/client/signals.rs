@@ -47,7 +47,29 @@ impl Workflows {
         }
     }
 
+    /// Sends a signal to the instance `id` or, if that was replaced, to its replacement.
     pub(super) async fn send_signal(
+        &self,
+        id: &str,
+        name: &str,
+        payload: Bytes,
+        key: Option<&str>,
+    ) -> Result<(), OperateError> {
+        let mut id = id.to_owned();
+        loop {
+            let sent = self.send_signal_to(&id, name, payload.clone(), key).await;
+            if !matches!(sent, Err(OperateError::Status { .. })) {
+                return sent;
+            }
+
+            // Each instance in the line may know the key.
+            let Some(replacement) = self.replacement_of(&id).await? else { return sent };
+            tracing::debug!(instance = id, by = replacement, signal = name, "signal is passed on to the replacement");
+            id = replacement;
+        }
+    }
+
+    async fn send_signal_to(
         &self,
         id: &str,
         name: &str,

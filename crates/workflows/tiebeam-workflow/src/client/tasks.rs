@@ -16,7 +16,9 @@ use super::operate::reply_error;
 use super::{OperateError, Workflows, WorkflowsError, partition_of, unexpected};
 use crate::command::{Command, Message, Reply, TaskReport};
 use crate::limits::PARTITIONS;
-use crate::query::{Answer, OpenTask, Query};
+use crate::operation::Operation;
+use crate::query::{Answer, OpenTask, Query, Status};
+use crate::task::{is_task_outcome, token_owner};
 
 /// The pause after the chosen tasks were taken by others, because the replica that returned them may lag behind.
 const CONTENTION_DELAY: Duration = Duration::from_millis(20);
@@ -159,21 +161,55 @@ impl Workflows {
 
     /// Reports the progress or the outcome of the task with `token`, and waits until that is durable.
     ///
-    /// The output of a task that succeeded is JSON text.
+    /// The output of a task that succeeded is JSON text. The report of a callback reaches the replacement of its
+    /// instance. If the instance has failed or was cancelled, the outcome is kept for a retry or a replacement.
     ///
     /// # Errors
     /// [`OperateError::NoTask`] if no instance waits for the task.
     pub async fn report_task(&self, token: &str, report: TaskReport) -> Result<(), OperateError> {
         tiebeam_world::consume_budget().await;
         let no_task = || OperateError::NoTask(token.to_owned());
-        let (id, _) = token.rsplit_once('/').ok_or_else(no_task)?;
-        let at_ms = self.timestamp_ms(partition_of(id)).await?;
-        let message = Message::ReportTask { token: token.to_owned(), at_ms, report };
-        let command = Command::Send { id: id.to_owned(), message_id: tiebeam_world::random(), message };
-        match self.propose(partition_of(id), &command).await? {
+        let id = token_owner(token).ok_or_else(no_task)?;
+
+        let mut reply = self.send_report(id, token, report.clone()).await?;
+        if matches!(reply, Reply::Ended { status } if status != Status::Completed) && self.has_version_5(id).await? {
+            // Boxed, since few reports need it.
+            reply = Box::pin(self.send_late_report(id, token, report)).await?;
+        }
+
+        match reply {
             Reply::Sent => Ok(()),
             Reply::NoTask | Reply::Ended { .. } | Reply::Unknown => Err(no_task()),
             other => Err(reply_error(id, "sent a task report", other)),
         }
+    }
+
+    async fn send_report(&self, id: &str, token: &str, report: TaskReport) -> Result<Reply, WorkflowsError> {
+        let at_ms = self.timestamp_ms(partition_of(id)).await?;
+        let message = Message::ReportTask { token: token.to_owned(), at_ms, report };
+        let command = Command::Send { id: id.to_owned(), message_id: tiebeam_world::random(), message };
+        self.propose(partition_of(id), &command).await
+    }
+
+    /// Handles a report for the instance `id`, which has ended without success.
+    async fn send_late_report(&self, id: &str, token: &str, report: TaskReport) -> Result<Reply, WorkflowsError> {
+        let newest = self.newest_replacement(id).await?;
+        if newest != id && self.send_report(&newest, token, report.clone()).await? == Reply::Sent {
+            tracing::debug!(instance = id, by = newest, "report is passed on to the replacement");
+            return Ok(Reply::Sent);
+        }
+        if !is_task_outcome(&report) || self.keep_report(id, token, report.clone()).await? != Reply::Sent {
+            return Ok(Reply::NoTask);
+        }
+
+        // A replacement that starts after this read takes the report from its predecessor.
+        let newest = self.newest_replacement(id).await?;
+        tracing::debug!(instance = id, for_instance = newest, "report is kept until a task waits for it");
+        if newest == id { Ok(Reply::NoTask) } else { self.keep_report(&newest, token, report).await }
+    }
+
+    pub(super) async fn keep_report(&self, id: &str, token: &str, report: TaskReport) -> Result<Reply, WorkflowsError> {
+        let keep = Operation::KeepReport { id: id.to_owned(), token: token.to_owned(), report };
+        self.operate(partition_of(id), keep).await
     }
 }

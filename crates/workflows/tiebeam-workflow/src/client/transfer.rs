@@ -9,9 +9,11 @@ use tiebeam_wire::checksum::crc32c;
 
 use super::{Workflows, WorkflowsError};
 use crate::limits::{DUMP_BYTES_MAX, PARTITIONS};
+use crate::operation::Operation;
 use crate::partition::{
     Contents, ExportAnswer, ExportQuery, RestoreCommand, RestoreReply, RestoreStep, first_value_bytes,
 };
+use crate::seed_secret::SeedSecret;
 
 /// How long a step of a restore may take. Installing a large snapshot is one step.
 const RESTORE_TIMEOUT: Duration = Duration::from_secs(60);
@@ -101,6 +103,11 @@ impl Workflows {
         Box::pin(async move {
             // No partition pauses for one that has no leader.
             self.contents().await?;
+            if self.cluster_version(0).await? >= ClusterVersion::V5 {
+                let set_secret = |partition| self.operate(partition, Operation::SetSeedSecret(SeedSecret::random()));
+                try_join_all((0..PARTITIONS).map(set_secret)).await?;
+            }
+
             try_join_all((0..PARTITIONS).map(|partition| self.export(partition, ExportQuery::Hold { token }))).await?;
             let freeze = |partition| async move {
                 let contents = self.count(partition, ExportQuery::Freeze { token }).await?;

@@ -33,6 +33,7 @@ use crate::definition::{declared_events_max, parse_definition};
 use crate::event::{Event, StepId};
 use crate::execution::{
     ExecutionState, TIMED_OUT, UPDATE_MAP_RUN, execution_started, latest_deadline_ms, map_run_updated, parse,
+    repeatable_start, request_ended,
 };
 use crate::limits::{
     BATCH_BYTES_MAX, CAUSE_BYTES_MAX, ERROR_BYTES_MAX, JOURNAL_BYTES_MAX, JOURNAL_FULL, STEP_BYTES_MAX, truncate_error,
@@ -256,7 +257,11 @@ impl Runner {
         }
 
         if !runner.execution.has_started() {
-            runner.apply_event(0, execution_started(version)).await?;
+            let started = match &load.seed_secret {
+                Some(secret) if version >= ClusterVersion::V5 => repeatable_start(secret, &runner.id, &load.start),
+                _ => execution_started(version),
+            };
+            runner.apply_event(0, started).await?;
         }
         runner.apply_inherited_results().await?;
         runner.record_restarts().await?;
@@ -352,7 +357,7 @@ impl Runner {
         while self.execution.outcome().is_none() {
             let due = self.next_timer().filter(|(at_ms, _)| self.clock.is_due(*at_ms));
             if let Some(event) = self.next_report(due.map(|(at_ms, _)| at_ms)) {
-                self.apply_event(0, event).await?;
+                self.apply_report(event).await?;
             } else if let Some((number, event)) = due.and_then(|(at_ms, timer)| self.signal_before(timer, at_ms)) {
                 self.apply_message(number, event).await?;
             } else if let Some((at_ms, timer)) = due {
@@ -367,6 +372,16 @@ impl Runner {
             self.apply_message(number, event).await?;
         }
         Ok(())
+    }
+
+    async fn apply_report(&mut self, event: Event) -> Result<(), Halt> {
+        if let Event::TaskFailed { task, .. } = event
+            && self.execution.interpreter().is_some_and(|execution| execution.renews_request(TaskId(task)))
+        {
+            tracing::debug!(instance = self.id, task, "callback has reported a failure, which ends its request");
+            self.apply_event(0, request_ended(TaskId(task))).await?;
+        }
+        self.apply_event(0, event).await
     }
 
     /// Returns the first message that the execution waits for, as an event.

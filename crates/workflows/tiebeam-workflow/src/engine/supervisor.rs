@@ -3,7 +3,7 @@
 mod launch;
 mod sweep;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,6 +18,7 @@ use super::Shared;
 use super::backlog::Backlog;
 use super::dropped_signals::offer_to_new_hosts;
 use super::failures::send_failures;
+use super::needed;
 use super::parked::{PARTITION_BYTES_MAX, ParkedRuns};
 use super::recorder::Mismatch;
 use super::start_server::StartServer;
@@ -306,12 +307,25 @@ impl<R: Replica> InstanceSupervisor<R> {
 
         let replica = self.shared.replica.clone();
         let proposer = self.proposer.clone();
+        let workflows = self.shared.registry.workflows().cloned();
         ctx.spawn_task(async move {
             let Some(rules) = retention.rules().await.filter(|rules| !rules.keeps_everything()) else { return };
+            let mut needed = BTreeSet::new();
             while let Some(now_ms) = clock.verified_now_ms() {
-                let ids = replica.read(|partition| partition.expired(&rules, now_ms, BATCH_COMMANDS_MAX));
+                let limit = needed.len() + BATCH_COMMANDS_MAX;
+                let mut ids = replica.read(|partition| partition.expired(&rules, now_ms, limit));
+                ids.retain(|id| !needed.contains(id));
+                ids.truncate(BATCH_COMMANDS_MAX);
                 if ids.is_empty() {
                     return;
+                }
+
+                if let Some(workflows) = &workflows {
+                    needed.extend(needed::among(&replica, workflows, &ids).await);
+                    ids.retain(|id| !needed.contains(id));
+                }
+                if ids.is_empty() {
+                    continue;
                 }
 
                 tracing::debug!(count = ids.len(), "removing finished instances that retention doesn't keep");

@@ -157,6 +157,7 @@ impl ExecutionState {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::inheritance::{EarlierTask, RequestId};
 
     #[test]
     fn encoding_matches_golden_bytes() {
@@ -172,9 +173,9 @@ mod tests {
         assert_eq!(checkpoint.encode(&Inheritance::default()), golden);
 
         let mut inheritance = Inheritance::default();
-        inheritance.steps.insert(crate::StepId { name: "s".to_owned(), occurrence: 1 }, "k".to_owned());
+        inheritance.push(RequestId { name: "s".to_owned(), hash: 3 }, EarlierTask::default());
         let encoded = checkpoint.encode(&inheritance);
-        assert_eq!(encoded, [&[2], &golden[1..], &[1, 1, b's', 1, 1, b'k', 0, 0, 0]].concat());
+        assert_eq!(encoded, [&[2], &golden[1..], &[1, 1, b's', 3, 1, 0, 0, 0, 0]].concat());
         assert_eq!(Checkpoint::decode(&encoded).unwrap().1, inheritance);
     }
 }

@@ -8,7 +8,7 @@ use tiebeam_states::execution::{TaskId, TaskRequest};
 
 use super::{ExecutionState, Mismatch};
 use crate::event::Event;
-use crate::inheritance::{INHERITANCE, Inheritance, TaskSite};
+use crate::inheritance::{INHERITANCE, Inheritance, RequestId};
 use crate::task::{START_EXECUTION_PREFIX, child_id, is_file_task};
 
 /// The earlier work that an execution knows of.
@@ -57,25 +57,27 @@ impl ExecutionState {
                 self.predecessors.child_tokens.insert(request.entry, Arc::clone(&request.token));
             }
 
-            if !self.predecessors.inheritance.is_empty()
-                && let Some(site) = self.site(request)
-                && let Some(earlier) = self.predecessors.inheritance.claim(request.entry, &site)
-                && earlier.result.is_some()
-                && request.attempt == 1
-            {
+            let inheritance = &mut self.predecessors.inheritance;
+            if inheritance.is_empty() {
+                continue;
+            }
+            let Some(request_id) = request_id(request) else { continue };
+            let Some(earlier) = inheritance.claim(request.entry, &request_id) else {
+                tracing::debug!(
+                    instance = &*self.identity.id,
+                    state = request_id.name,
+                    "request is new, and so is its key"
+                );
+                continue;
+            };
+
+            if let Some((execution, key)) = self.execution.as_mut().zip(earlier.key.clone()) {
+                execution.inherit_key(request.entry, key);
+            }
+            if earlier.result.is_some() && request.attempt == 1 {
                 self.predecessors.answered.push_back(*id);
             }
         }
-    }
-
-    /// Returns where a running task is, or `None` if it is a compensation or moves a file of a map.
-    pub(crate) fn site(&self, request: &TaskRequest) -> Option<TaskSite> {
-        if request.is_compensation || is_file_task(&request.resource) {
-            return None;
-        }
-
-        let items = self.execution.as_ref()?.item_indexes(request.id);
-        Some(TaskSite { state: request.state.to_string(), items, input_hash: request.input_hash() })
     }
 
     pub(crate) const fn inheritance(&self) -> &Inheritance {
@@ -95,16 +97,11 @@ impl ExecutionState {
 
     /// Returns the idempotency key of a task.
     pub(crate) fn key(&self, request: &TaskRequest) -> String {
-        let number = self.execution.as_ref().map_or(request.entry, |execution| execution.key_number(request.entry));
-        let own = format!("{}/{number}", self.identity.id);
-        if is_file_task(&request.resource) && !request.is_compensation {
-            // A map reads and writes several files in one entry into its state.
-            return format!("{own}/{}", request.id.0);
-        }
-
-        let key = self.inherited_key(request).unwrap_or(own);
+        let key = self.execution.as_ref().map(|execution| execution.key(request.entry)).unwrap_or_default();
         match (request.is_compensation, is_file_task(&request.resource)) {
-            (false, _) => key,
+            (false, false) => key,
+            // A map reads and writes several files in one entry into its state.
+            (false, true) => format!("{key}/{}", request.id.0),
             (true, false) => format!("{key}/undo"),
             (true, true) => format!("{key}/undo/{}", request.id.0),
         }
@@ -116,14 +113,24 @@ impl ExecutionState {
             return None;
         }
 
-        self.inherited_key(request).or_else(|| {
-            let token = self.predecessors.redriven_tokens.get(&request.entry)?;
-            // A child with a name of its own is continued in place.
-            child_id(request, token).filter(|earlier| Some(earlier) != child_id(request, &request.token).as_ref())
-        })
-    }
+        if let Some(inherited) = self.inheritance().claimed(request.entry).and_then(|task| task.key.clone()) {
+            return Some(inherited);
+        }
 
-    fn inherited_key(&self, request: &TaskRequest) -> Option<String> {
-        self.inheritance().claimed(request.entry)?.key.clone()
+        let own = child_id(request, &request.token)?;
+        if request.input.get("Name").is_some() && self.inheritance().has_child(&own) {
+            // The replaced instance gave the child of this name another input.
+            return Some(own);
+        }
+
+        let token = self.predecessors.redriven_tokens.get(&request.entry)?;
+        // A child with a name of its own is continued in place.
+        child_id(request, token).filter(|earlier| *earlier != own)
     }
+}
+
+/// Returns what identifies the work of a task, or `None` if it is a compensation or moves a file of a map.
+pub(crate) fn request_id(request: &TaskRequest) -> Option<RequestId> {
+    let is_inherited = !request.is_compensation && !is_file_task(&request.resource);
+    is_inherited.then(|| RequestId { name: request.state.to_string(), hash: request.input_hash() })
 }

@@ -4,7 +4,7 @@
 //! leader copies its state, and its engine continues. So every event in a copy was decided before the first copy was
 //! made, and what it reports as done, such as the start of a child, is in the other copies.
 //!
-//! None of this is replicated. If the leader changes, the backup begins again.
+//! Only the [`SeedSecret`], which a backup sets before that, is replicated. If the leader changes, the backup begins again.
 
 use std::sync::Mutex;
 use std::time::Duration;
@@ -15,8 +15,11 @@ use tiebeam_wire::{Instant, codec};
 use tiebeam_world::{lock, now};
 
 use super::dump::Dump;
+use super::keys::Key;
 use super::restoration::Restoration;
-use super::{Partition, snapshot};
+use super::{Partition, rows, snapshot};
+use crate::command::Reply;
+use crate::seed_secret::SeedSecret;
 
 /// First byte of an [`ExportQuery`] and its answer. Other queries begin with 1.
 const VERSION: u8 = 3;
@@ -134,6 +137,18 @@ impl Partition {
     pub fn is_held(&self) -> bool {
         self.export.expire();
         matches!(*lock(&self.export.0), Some(Export { stage: Stage::Held { .. }, .. }))
+    }
+
+    pub(super) fn seed_secret(&self) -> Option<SeedSecret> {
+        rows::get(&self.instances.store, &Key::seed_secret())
+    }
+
+    /// Sets the secret of the partition, unless it has one.
+    pub(super) fn set_seed_secret(&mut self, secret: &SeedSecret) -> Reply {
+        if self.seed_secret().is_none() {
+            rows::put(&mut self.instances.store, Key::seed_secret(), secret);
+        }
+        Reply::Sent
     }
 
     pub(super) fn contents(&self) -> Contents {

@@ -8,7 +8,7 @@ use super::received::Received;
 use crate::command::{Message, Refusal, TaskReport};
 use crate::limits::{INBOX_BYTES_MAX, INBOX_MESSAGES_MAX, JOURNAL_FULL};
 use crate::signal::UnreadSignal;
-use crate::task::TASK_NOT_SENT;
+use crate::task::{TASK_NOT_SENT, is_task_outcome};
 
 /// The number of ids that are stored after their messages were removed, to recognise repetitions.
 const IDS_MAX: usize = 64;
@@ -109,6 +109,30 @@ impl Inbox {
         let message = Message::ReportTask { token, at_ms: 0, report };
         self.last_number += 1;
         self.messages.push(Received { number: self.last_number, message, sent_ms: None });
+    }
+
+    /// Adds the outcome of the task with `token`, unless the inbox has one. It precedes any timeout of the task.
+    pub(super) fn add_outcome(&mut self, token: String, report: TaskReport) -> Result<(), Refusal> {
+        if self.has_outcome(&token) {
+            return Ok(());
+        }
+
+        let message = Message::ReportTask { token, at_ms: 0, report };
+        self.check_room(&message, is_outcome)?;
+        self.last_number += 1;
+        self.messages.push(Received { number: self.last_number, message, sent_ms: None });
+        Ok(())
+    }
+
+    /// Returns the reported outcomes of tasks, with their tokens.
+    pub(super) fn outcomes(&self) -> Vec<(String, TaskReport)> {
+        let outcome = |received: &Received| match &received.message {
+            Message::ReportTask { token, report, .. } if is_task_outcome(report) => {
+                Some((token.clone(), report.clone()))
+            }
+            _ => None,
+        };
+        self.messages.iter().filter_map(outcome).collect()
     }
 
     /// Returns a message that was removed to its place.

@@ -15,6 +15,7 @@ use crate::event::{Event, StepId};
 use crate::execution::UPDATE_MAP_RUN;
 use crate::query::{CODE_VERSION, Counts, InstanceDetails, InstanceView, Status};
 use crate::search::Attributes;
+use crate::seed_secret::SeedSecret;
 use crate::signal::SIGNAL_PREFIX;
 
 /// An instance that has not finished. The order of the fields is part of the format of rows and snapshots.
@@ -87,6 +88,8 @@ pub(crate) struct LoadedInstance {
     pub(crate) woken_ms: i64,
     /// Source of its definition, unless it is code.
     pub(crate) source: Option<String>,
+    /// The secret of the partition, if it has one. Only a definition needs it.
+    pub(crate) seed_secret: Option<SeedSecret>,
 }
 
 impl From<StartInstance> for Start {

@@ -13,6 +13,8 @@
 //! | 8, signals that code has dropped | id of an unfinished instance | `Inbox` |
 //! | 9, notices of failures | number of the notice | `FailureNotice` |
 //! | | nothing | the range of their numbers |
+//! | 10, reports that no task has waited for | id | `Inbox` |
+//! | 11, the secret of seeds | nothing | `SeedSecret` |
 //! | 128, by state | state, rank | |
 //! | 129, by definition | text of its name, state, rank | |
 //! | 130, by attribute | text of its name, text of its value, rank | |
@@ -34,6 +36,8 @@ const SIGNAL_KEYS: u8 = 6;
 pub(super) const LAST_SIGNAL: u8 = 7;
 pub(super) const DROPPED: u8 = 8;
 const FAILURES: u8 = 9;
+pub(super) const REPORTS: u8 = 10;
+const SEED_SECRET: u8 = 11;
 const BY_STATE: u8 = 128;
 const BY_DEFINITION: u8 = 129;
 const BY_ATTRIBUTE: u8 = 130;
@@ -98,6 +102,10 @@ impl Key {
 
     pub(super) fn failure(number: u64) -> Self {
         Self::table(FAILURES).number(number)
+    }
+
+    pub(super) fn seed_secret() -> Self {
+        Self::table(SEED_SECRET)
     }
 
     pub(super) fn by_state(definition: Option<&str>, state: State) -> Self {

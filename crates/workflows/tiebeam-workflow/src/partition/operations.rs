@@ -145,6 +145,7 @@ impl Partition {
         }
 
         self.return_signals(id, &mut instance, from);
+        self.return_reports(id, &mut instance);
         instance.stamp(at_ms, 0, self.term);
         instance.push(Event::Retried { from }, &mut self.counts);
         self.instances.insert(id.to_owned(), instance);

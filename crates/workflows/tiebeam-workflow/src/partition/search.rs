@@ -29,6 +29,7 @@ impl Partition {
             IndexQuery::Attributes { id } => IndexAnswer::Attributes(self.find(&id).map(|(found, _)| found.attributes)),
             IndexQuery::Statistics => IndexAnswer::Statistics(self.statistics()),
             IndexQuery::Waiting { id } => IndexAnswer::Waiting(self.waiting(&id)),
+            IndexQuery::Reports { id } => IndexAnswer::Reports(self.unhandled_reports(&id)),
             IndexQuery::Signals { id } => IndexAnswer::Signals(self.unread_signals(&id)),
         }
     }

@@ -263,7 +263,7 @@ impl Partition {
         rows::get(&self.instances.store, &Key::of(keys::DROPPED, id))
     }
 
-    /// Deletes the signals and the keys of an instance if it was removed, so that a new one with its id has none.
+    /// Deletes the signals, keys and reports of an instance if it was removed, so that a new one with its id has none.
     pub(super) fn forget_signals(&mut self, id: &str) {
         if !self.has_version_4 || self.status(id).is_some() {
             return;
@@ -272,7 +272,7 @@ impl Partition {
         let store = &mut self.instances.store;
         let Key(prefix) = Key::signal_keys(id);
         let mut found = Vec::new();
-        for table in [keys::UNREAD, keys::LAST_SIGNAL] {
+        for table in [keys::UNREAD, keys::LAST_SIGNAL, keys::REPORTS] {
             let Key(key) = Key::of(table, id);
             if let Some(value) = store.get(&key) {
                 found.push((Bytes::from(key), value));

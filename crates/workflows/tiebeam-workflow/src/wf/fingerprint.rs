@@ -54,6 +54,11 @@ pub(super) fn mismatch(step: &StepId, recorded: &[u8], declared: &[u8]) -> Optio
     }
 }
 
+/// Returns the part of a step's arguments that stays the same when its code moves.
+pub(super) fn without_place(args: &[u8]) -> &[u8] {
+    parse(args).map_or(args, |(hash, _)| hash.as_bytes())
+}
+
 /// Returns the hash and the place, if `args` are a fingerprint.
 fn parse(args: &[u8]) -> Option<(&str, &str)> {
     str::from_utf8(args.strip_prefix(PREFIX.as_bytes())?).ok()?.split_once(" at ")

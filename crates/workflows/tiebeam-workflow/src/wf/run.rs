@@ -1,6 +1,5 @@
 //! The state of one run of an instance, shared between its code and its driver.
 
-use std::collections::BTreeMap;
 use std::fmt;
 use std::future::poll_fn;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -8,16 +7,17 @@ use std::task::{Poll, Waker};
 use std::time::Duration;
 
 use bytes::Bytes;
-use tiebeam_wire::ClusterVersion;
+use tiebeam_wire::{ClusterVersion, codec};
 use tiebeam_world::{ClusterClock, lock};
 
+use super::inherited::InheritedSteps;
 use super::order::Origin;
+use super::result::RESULT_VERSION;
 use super::state::{Claim, Failures, Outcome, Purpose, State, StepDeclaration};
 use crate::client::Workflows;
 use crate::command::Sleep;
 use crate::continuation::{self, run_number};
 use crate::event::{Event, RecordedEvent, StepId, effective};
-use crate::inheritance::Inheritance;
 use crate::limits::{RESULT_BYTES_MAX, truncate_error};
 use crate::partition::{Inbox, LoadedInstance};
 use crate::permits::{ChildWait, ChildWaits};
@@ -66,8 +66,7 @@ pub(crate) struct Run {
     pub(super) instance_started_ms: i64,
     /// When the instance was last retried; 0 if never.
     pub(super) retried_ms: i64,
-    /// The keys that its steps had in the instance that it replaces.
-    inherited_keys: BTreeMap<StepId, String>,
+    inherited: Mutex<InheritedSteps>,
     pub(super) clock: InstanceClock,
     pub(super) version: VersionSource,
     pub(super) node: NodeParts,
@@ -146,7 +145,7 @@ impl Run {
             term,
             instance_started_ms,
             retried_ms,
-            inherited_keys: inherited_keys(load.journal.events()),
+            inherited: Mutex::new(InheritedSteps::new(load)),
             clock,
             version,
             node,
@@ -170,7 +169,7 @@ impl Run {
             term: 0,
             instance_started_ms: 0,
             retried_ms: 0,
-            inherited_keys: BTreeMap::new(),
+            inherited: Mutex::default(),
             clock: InstanceClock::new(ClusterClock::default(), 0),
             version: Arc::new(|| ClusterVersion::NEWEST),
             node: NodeParts::default(),
@@ -226,14 +225,20 @@ impl Run {
 
     /// Returns the idempotency key of a step.
     pub(super) fn key(&self, step: &StepId) -> String {
-        self.inherited_keys.get(step).cloned().unwrap_or_else(|| continuation::step_key(&self.id, self.number, step))
+        lock(&self.inherited).key(step).unwrap_or_else(|| continuation::step_key(&self.id, self.number, step))
+    }
+
+    /// Returns the payload that a wait had in the instance that this one replaces.
+    pub(super) fn inherited_payload(&self, step: &StepId) -> Option<Bytes> {
+        codec::decode(RESULT_VERSION, &lock(&self.inherited).result(step)?).ok()
     }
 
     /// Returns the id of the child that this instance starts in the step with `key`. It is `key`, unless that is
     /// inherited.
     pub(super) fn child_id(&self, key: &str) -> String {
-        let inherited = self.inherited_keys.iter().find(|(_, inherited)| *inherited == key);
-        inherited.map_or_else(|| key.to_owned(), |(step, _)| continuation::step_key(&self.id, self.number, step))
+        let inherited = lock(&self.inherited);
+        let step = inherited.step_with(key);
+        step.map_or_else(|| key.to_owned(), |step| continuation::step_key(&self.id, self.number, step))
     }
 
     pub(super) fn state(&self) -> MutexGuard<'_, State> {
@@ -254,6 +259,7 @@ impl Run {
         let occurrence = state.occurrences.entry(name.clone()).or_insert(0);
         *occurrence += 1;
         let step = StepId { name, occurrence: *occurrence };
+        lock(&self.inherited).claim(&step, &declared.args);
         let claim = match state.mismatch(&step, &declared) {
             Some(reason) => {
                 state.halt_changed(reason);
@@ -488,12 +494,4 @@ impl Run {
         state.pushed = position;
         state.push(Event::Stuck { reason: truncate_error(reason) });
     }
-}
-
-/// Returns the keys that a replacement has inherited.
-fn inherited_keys(journal: &[Event]) -> BTreeMap<StepId, String> {
-    Inheritance::from_events(journal).map(|inheritance| inheritance.steps).unwrap_or_else(|error| {
-        tracing::error!(%error, "inherited idempotency keys can't be read, so the steps get new ones");
-        BTreeMap::new()
-    })
 }

@@ -106,7 +106,8 @@ impl Wf {
     pub async fn now(&self) -> SystemTime {
         let now_ms = match self.wait(NOW_STEP.to_owned(), Bytes::new()).await {
             Ok((step, _)) => {
-                let now_ms = self.reach(self.run.clock.now_ms());
+                let inherited = self.run.inherited_payload(&step).and_then(|payload| json::decode(&payload).ok());
+                let now_ms = self.reach(inherited.unwrap_or_else(|| self.run.clock.now_ms()));
                 let result = codec::encode(RESULT_VERSION, &Bytes::from(now_ms.to_string()));
                 self.run.record_completion(step, 1, result.into());
                 now_ms
@@ -172,6 +173,17 @@ impl Wf {
                 return self.or_halt(read).await;
             }
         };
+
+        // The value is read twice, since it may not be `Send`.
+        if let Some(payload) = run.inherited_payload(&step).filter(|payload| read(payload).is_ok()) {
+            run.wait_until_caught_up(ticket).await;
+            run.wait_for_turn(&step, Origin::ThisRun).await;
+            if let Ok(value) = read(&payload) {
+                tracing::debug!(instance = run.id(), %step, "wait ends with the signal of the replaced instance");
+                run.record_completion(step, 1, codec::encode(RESULT_VERSION, &payload).into());
+                return value;
+            }
+        }
 
         let _waiting = Waiting::new(run, step.clone(), Wait::Signal(name.to_owned()));
         run.wait_until_caught_up(ticket).await;

@@ -3,6 +3,7 @@
 #![expect(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 
 mod awaited;
+mod callbacks;
 mod changes;
 mod children;
 mod cluster;
@@ -18,6 +19,7 @@ mod late_parents;
 mod open_proposals;
 mod races;
 mod replacements;
+mod same_work;
 mod shop;
 mod start_and_wait;
 mod takeover;

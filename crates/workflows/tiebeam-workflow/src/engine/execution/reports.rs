@@ -13,7 +13,7 @@ use crate::command::{Message, TaskReport};
 use crate::event::Event;
 use crate::execution::parse;
 use crate::partition::Received;
-use crate::task::{TASK_NOT_SENT, activity_name};
+use crate::task::{TASK_NOT_SENT, activity_name, is_task_outcome};
 
 /// How the engine treats a message about a task.
 enum ReportAction {
@@ -142,8 +142,11 @@ impl Runner {
 
                 let task = match self.report_target(token) {
                     Some(CallbackTarget::Attempt(TaskId(task))) => Some(task),
-                    Some(CallbackTarget::NextAttempt(timer)) if is_outcome(report) => {
+                    Some(CallbackTarget::NextAttempt(timer)) if is_task_outcome(report) => {
                         return Some(ReportAction::EndPause(timer));
+                    }
+                    None if self.execution.interpreter().is_some_and(|execution| execution.expects_callback(token)) => {
+                        return Some(ReportAction::Defer);
                     }
                     _ => None,
                 };
@@ -183,14 +186,6 @@ impl Runner {
             Some((task, output)) => task_outcome_event(id, Ok(binding::result(&task.resource, &task.input, output))),
             None => Event::TaskSucceeded { task: id.0, output: output.clone() },
         }
-    }
-}
-
-fn is_outcome(report: &TaskReport) -> bool {
-    match report {
-        TaskReport::Succeeded { .. } => true,
-        TaskReport::Failed { error, .. } => error != TASK_NOT_SENT,
-        TaskReport::Alive => false,
     }
 }
 

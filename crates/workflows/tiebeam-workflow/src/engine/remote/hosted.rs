@@ -61,6 +61,7 @@ impl Actor for HostedInstance {
         let (sender, messages) = watch::channel(inbox.clone());
         let awaited = AwaitedTasks::default();
         let load = LoadedInstance {
+            seed_secret: None,
             is_handler: false,
             run_number: FIRST_RUN,
             start,
