@@ -59,7 +59,7 @@ pub fn is_hidden_topic(topic: &str) -> bool {
 pub struct TopicMeta {
     /// Its name, unique in the cluster.
     pub name: String,
-    /// Its partitions in order of number; at least one, at most [`PARTITIONS_MAX`]. Never fewer or in another order
+    /// Its partitions in order of number; at least one, at most 1,024. Never fewer or in another order
     /// than before, since keys are spread by number.
     pub partitions: Vec<PartitionMeta>,
     /// How many records each partition keeps.

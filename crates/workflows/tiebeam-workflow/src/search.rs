@@ -51,7 +51,7 @@ pub struct Search {
     pub started_until_ms: Option<i64>,
     /// Only instances that have these attributes with these values.
     pub attributes: Attributes,
-    /// The maximum number of instances, capped at [`PAGE_MAX`](crate::limits::PAGE_MAX). Default: 100.
+    /// The maximum number of instances, capped at 1,000. Default: 100.
     pub limit: u32,
 }
 

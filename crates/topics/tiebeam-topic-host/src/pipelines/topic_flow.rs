@@ -61,10 +61,10 @@ use crate::node_topics::TopicAccess;
 /// letter. If it panics when a window closes, the partition waits until the code is corrected, since no single record
 /// could replace that window.
 ///
-/// The state of a flow for a partition is limited to [1 MiB](tiebeam_topics::partition::STATE_BYTES_MAX). To change its
+/// The state of a flow for a partition is limited to 1 MiB. To change its
 /// functions so that their state has another type, give the flow a new name; it then begins with the first record.
 ///
-/// From cluster version 3 on, the state is stored in a [self-describing format](tiebeam_wire::value), so it may have
+/// From cluster version 3 on, the state is stored in a self-describing format, so it may have
 /// types such as `serde_json::Value` and tagged enums. Before that, a flow with such a type logs an error and waits.
 pub struct TopicFlow<T> {
     topic: String,

@@ -20,7 +20,7 @@ impl Workflows {
     /// for the next.
     ///
     /// # Errors
-    /// [`WorkflowsError`] of the first partition that failed.
+    /// [`RequestError`](crate::RequestError) of the first partition that failed.
     pub fn search<'a>(&'a self, search: &'a Search) -> BoxFuture<'a, Result<Vec<Found>, WorkflowsError>> {
         Box::pin(async move {
             if !self.is_upgraded(0).await? {
@@ -37,7 +37,7 @@ impl Workflows {
     /// Returns the attributes of an instance, or `None` if there is no such instance or it was removed.
     ///
     /// # Errors
-    /// [`WorkflowsError`]
+    /// [`RequestError`](crate::RequestError)
     pub async fn attributes(&self, id: &str) -> Result<Option<Attributes>, WorkflowsError> {
         let partition = partition_of(id);
         if !self.is_upgraded(partition).await? {
@@ -52,7 +52,7 @@ impl Workflows {
     /// Returns what holds an instance back. Before cluster version 3, only the missing code of a new one is known.
     ///
     /// # Errors
-    /// [`WorkflowsError`]
+    /// [`RequestError`](crate::RequestError)
     #[doc(hidden)]
     pub async fn waiting(&self, instance: &InstanceView) -> Result<Waiting, WorkflowsError> {
         let mut waiting = self.query_waiting(instance).await?;
@@ -108,7 +108,7 @@ impl Workflows {
     /// Returns the statistics of all instances; `None` before cluster version 3.
     ///
     /// # Errors
-    /// [`WorkflowsError`] of the first partition that failed.
+    /// [`RequestError`](crate::RequestError) of the first partition that failed.
     #[doc(hidden)]
     pub fn statistics(&self) -> BoxFuture<'_, Result<Option<Statistics>, WorkflowsError>> {
         Box::pin(async move {
