@@ -25,8 +25,6 @@ pub use tiebeam_node::DirectoryError;
 #[doc(hidden)]
 #[expect(deprecated, reason = "released programs use it")]
 pub use tiebeam_node::deprecated::Config;
-#[doc(no_inline)]
-pub use tiebeam_node::toml;
 #[doc(hidden)]
 pub use tiebeam_node::{
     AccessSection, ChaosSection, ClusterSection, HttpsSection, JoinSection, ListenSection, LogFormat, LogSection,
@@ -40,3 +38,5 @@ pub use tiebeam_node::{ConfigError, local};
 #[cfg(feature = "durable")]
 #[doc(hidden)]
 pub use tiebeam_node::{TasksSection, TopicsSection};
+#[doc(no_inline)]
+pub use toml;

@@ -14,6 +14,6 @@
 #![doc = concat!("[guide]: ", env!("TIEBEAM_MANUAL"), "guides/services.md")]
 
 #[doc(no_inline)]
-pub use tiebeam_node::gateway::http;
+pub use http;
 #[doc(inline)]
 pub use tiebeam_node::gateway::{BODY_BYTES_MAX, CALL_TIMEOUT, DeploymentCallError, DeploymentClient, Gateway};

@@ -247,8 +247,14 @@ pub mod workflow;
 // `public-items.txt` lists the documented items, and `cargo xtask surface` checks it. The hidden ones are paths of
 // earlier releases, and `cargo xtask tidy` refuses any other.
 #[cfg(feature = "cluster")]
+#[doc(no_inline)]
+pub use bytes::Bytes;
+#[cfg(feature = "cluster")]
 pub use error::node::NodeError;
 pub use error::{Error, Result};
+#[cfg(feature = "cluster")]
+#[doc(no_inline)]
+pub use futures::future::BoxFuture;
 pub use metrics;
 #[doc(hidden)]
 pub use protocol::{AddrOf, BoxCall, BoxCast};
@@ -543,12 +549,6 @@ pub use tiebeam_macros::protocol;
 /// case and its visibility. The workflow has the function's name too, unless you write `#[workflow(name = "other")]`.
 #[cfg(feature = "durable")]
 pub use tiebeam_macros::workflow;
-#[cfg(feature = "cluster")]
-#[doc(no_inline)]
-pub use tiebeam_node::BoxFuture;
-#[cfg(feature = "cluster")]
-#[doc(no_inline)]
-pub use tiebeam_node::Bytes;
 #[cfg(feature = "cluster")]
 #[doc(inline)]
 pub use tiebeam_node::{
