@@ -1,7 +1,8 @@
 //! Finds the finished instances that retention must keep, because another instance needs them.
 //!
 //! A dead letter needs the children that didn't complete: without their journals, its retry or replacement would repeat
-//! their effects under new keys. A replacement needs the old instance, through which signals and reports reach it.
+//! their effects under new keys. The replacement of code also takes the results of the other children from them. A
+//! replacement needs the old instance, through which signals and reports reach it.
 
 use std::collections::BTreeSet;
 
@@ -15,7 +16,8 @@ use crate::replica::Replica;
 pub(super) async fn among<R: Replica>(replica: &R, workflows: &Workflows, ids: &[String]) -> Vec<String> {
     let mut needed = Vec::new();
     for id in ids {
-        if replica.read(|partition| partition.status(id)) == Some(Status::Completed) {
+        let is_completed = replica.read(|partition| partition.status(id)) == Some(Status::Completed);
+        if is_completed && parent_in_code(id).is_none() {
             continue;
         }
 
@@ -44,8 +46,14 @@ async fn is_needed(workflows: &Workflows, id: &str) -> Result<bool, WorkflowsErr
 
         let replacement = workflows.attributes(&id).await?.unwrap_or_default().remove(REPLACED_BY_ATTRIBUTE);
         is_replacement = replacement.is_some();
-        let Some(next) = replacement.or_else(|| responsible_parent(&instance).map(str::to_owned)) else { break };
+        let parent = responsible_parent(&instance).or_else(|| parent_in_code(&id));
+        let Some(next) = replacement.or_else(|| parent.map(str::to_owned)) else { break };
         id = next;
     }
     Ok(false)
+}
+
+/// Returns the parent of a child whose id is the key of a step: `PARENT/STEP/NUMBER`.
+fn parent_in_code(id: &str) -> Option<&str> {
+    id.rsplitn(3, '/').nth(2)
 }

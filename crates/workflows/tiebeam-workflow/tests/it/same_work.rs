@@ -9,7 +9,8 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use serde_json::{Value, json};
 use tiebeam_workflow::{
-    AttemptError, OperateError, Replacement, Retention, RetentionRules, RetentionSource, Status, StepCall, TaskError,
+    AttemptError, ChildWorkflow, OperateError, Replacement, Retention, RetentionRules, RetentionSource, Status,
+    StepCall, TaskError, WorkflowError,
 };
 
 use crate::shop::{Shop, call, child, each, named_child, pack, pause};
@@ -115,7 +116,7 @@ async fn steps_of_code_keep_their_keys_only_with_the_same_input() {
                     ready(service.call(&call.key, format!("report {rows:?}")).map_err(AttemptError::permanent))
                 };
                 wf.call("report", report).await?;
-                Err(tiebeam_workflow::WorkflowError::abort("closed"))
+                Err(WorkflowError::abort("closed"))
             }
         });
     })
@@ -247,7 +248,7 @@ async fn replaced_code_gets_its_signals_and_times_again() {
                 let time = wf.now().await.duration_since(UNIX_EPOCH).unwrap();
                 let payload = wf.receive_bytes("go").await;
                 seen.lock().unwrap().insert(wf.id().to_owned(), (time, payload));
-                Err(tiebeam_workflow::WorkflowError::abort("closed"))
+                Err(WorkflowError::abort("closed"))
             }
         });
     })
@@ -322,4 +323,23 @@ async fn retention_keeps_what_a_dead_letter_or_a_replacement_needs() {
     for id in ["o", "o-r2", "package:no-1", "package:no-2"] {
         assert_eq!(shop.workflows().status(id).await.unwrap(), None, "{id}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn retention_keeps_the_completed_children_of_failed_code() {
+    let shop = Shop::with_code(|registry, _| {
+        registry.set_retention(Arc::new(Brief));
+        registry.register("order", |wf, _: Bytes| async move {
+            wf.call_child_bytes("pay", ChildWorkflow::deployed("payment", "1")).await?;
+            Err(WorkflowError::abort("closed"))
+        });
+    })
+    .await;
+    shop.deploy("payment", &[("Charge", call("charge"))]).await;
+    shop.workflows().start("o", "order", "").await.unwrap();
+    shop.kit.skip(HOUR).await;
+
+    shop.deploy("payment", &[("Rest", pause(1)), ("Charge", call("charge"))]).await;
+    replace_to(&shop, "o", None, Status::Failed).await;
+    assert_eq!(shop.service.effects(), ["charge 1"]);
 }
