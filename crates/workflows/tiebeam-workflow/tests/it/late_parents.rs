@@ -79,7 +79,7 @@ async fn child_is_cancelled_with_a_parent_that_wasnt_running() {
 /// Deploys a parent whose child has no `Name`, and succeeds at once.
 async fn kit_with_unnamed_child() -> TestKit {
     let kit = TestKit::start(Registry::new()).await;
-    kit.workflows().deploy("child", "{StartAt: Done, States: {Done: {Type: Succeed}}}").await.unwrap();
+    kit.workflows().deploy("child", "StartAt: Done\nStates: {Done: {Type: Succeed}}").await.unwrap();
     kit.workflows().deploy("parent", &PARENT.replace(", Name: c", "")).await.unwrap();
     kit
 }
