@@ -293,7 +293,7 @@ crate::operations! {
 
     /// Starts the newest definition in place of a stuck, failed or cancelled instance, and resolves that one.
     ///
-    /// Tasks that the old instance has begun keep their idempotency keys. A repeated request changes nothing.
+    /// Tasks that repeat a request of the old instance keep its idempotency key. A repeated call changes nothing.
     ReplaceWorkflow: POST "/api/workflows/{id}/replace" -> Json<StartedView> {
         role: Operator,
         path {

@@ -51,7 +51,7 @@ pub(super) enum DeadLetterCommand {
         selection: Selection,
     },
     /// Start the newest version of the definition in place of one or many instances, and mark those as resolved. Tasks
-    /// that an old instance has begun keep their idempotency keys. A new instance gets the attribute
+    /// that repeat a request of the old instance keep its idempotency key. A new instance gets the attribute
     /// tiebeam.new-input-for=ID.
     #[command(after_help = "Example: tiebeam dead-letter replace --definition order\n         \
                       tiebeam dead-letter replace order-17 order-17b --input '{\"seats\": 1}'")]
