@@ -10,6 +10,8 @@ use crate::Tree;
 
 /// Macros with a syntax of their own, whose structs are `#[non_exhaustive]` or have private fields.
 const MACROS_OF_OPEN_STRUCTS: [&str; 2] = ["operations", "transforms"];
+/// The macro that declares one `#[non_exhaustive]` enum, in a syntax of its own.
+const MACRO_OF_OPEN_ENUM: &str = "area_error";
 /// The beginning of the tests of a file. Clippy allows no item after them, so they need not be parsed.
 const TESTS: &str = "\n#[cfg(test)]\nmod tests {";
 
@@ -140,6 +142,7 @@ impl Modules {
             }
         } else if segments(&item.mac.path).last().is_some_and(|name| MACROS_OF_OPEN_STRUCTS.contains(&name.as_str())) {
             let tokens: Vec<TokenTree> = item.mac.tokens.clone().into_iter().collect();
+
             // Each name follows its documentation.
             for window in tokens.windows(3) {
                 if let [TokenTree::Punct(mark), TokenTree::Group(_), TokenTree::Ident(name)] = window
@@ -147,6 +150,12 @@ impl Modules {
                 {
                     self.bind_other(source.module, name, &Visibility::Public(Default::default()), &item.attrs);
                 }
+            }
+        } else if item.mac.path.is_ident(MACRO_OF_OPEN_ENUM) {
+            let tokens = item.mac.tokens.clone().into_iter();
+            let mut after_keyword = tokens.skip_while(|token| token.to_string() != "enum").skip(1);
+            if let Some(TokenTree::Ident(name)) = after_keyword.next() {
+                self.bind_other(source.module, &name, &Visibility::Public(Default::default()), &item.attrs);
             }
         } else if let Ok(body) = item.mac.parse_body::<syn::File>() {
             // Macros such as `pin_project!` declare the items that they are given.
