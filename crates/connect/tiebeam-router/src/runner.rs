@@ -18,8 +18,9 @@ use tiebeam_topics::catalog::TopicError;
 use tiebeam_topics::consumer::ProcessError;
 use tiebeam_topics::group::{
     Batching, BreakerConfig, ConsumeError, ConsumeOptions, Consumption, Delivery, Forwarder, Handled, Handler,
-    OutageError, PermanentError, SuspectError,
+    OutageError, PermanentError,
 };
+use tiebeam_topics::schema::keep_schemas;
 use tiebeam_world::error_chain;
 use tokio::sync::watch;
 use tracing::Instrument as _;
@@ -288,7 +289,6 @@ impl RunningRoute {
         match self.throttle.send(|| self.attempt(&rule, &topic, &deliveries)).await {
             Ok(handled) => Ok(handled),
             Err(SendError::Outage(reason) | SendError::Throttled { reason, .. }) => Err(OutageError(reason).into()),
-            Err(SendError::Suspect(reason)) => Err(SuspectError(reason).into()),
             Err(error @ SendError::Permanent(_)) => Err(PermanentError::new(error).into()),
             Err(error) => Err(error.into()),
         }
@@ -364,7 +364,11 @@ impl RunningRoute {
         let applied = applied.map_err(|error| SendError::Permanent(error.to_string()))?;
 
         let done = applied.len();
-        let messages: Vec<_> = applied.into_iter().flatten().collect();
+        let mut messages: Vec<_> = applied.into_iter().flatten().collect();
+        if self.stored.spec.to.topic().is_some() {
+            messages.iter_mut().for_each(|message| keep_schemas(&mut message.record, topic));
+        }
+
         let sent = messages.len();
         // Deletions bypass a model.
         let is_model = matches!(self.stored.spec.to, RouteTarget::Model { .. });
