@@ -17,16 +17,18 @@
 //! So an item that waits where nobody sees it counts as missing. Every workflow must have ended, too.
 //!
 //! Items may arrive in any order. An item may arrive twice, but only with the same idempotency key, which no other item
-//! has. A link may repeat a record that it has confirmed only if a fault lay between.
+//! has. A task that repeats a key must repeat its body. A link may repeat a record that it has confirmed only if a fault
+//! lay between.
 
 // Files in a later line build on those in earlier lines:
 //
 // - `link`, `script`, `definitions`, `ledger`, `service`, `confirmations`: what a run does, and what must come of it
-// - `client`, then `actor`, `tasks`, `workflows`, `worker`, `relays`: the application on the nodes
+// - `client`, then `actor`, `tasks`, `workflows`, `worker`, `callbacks`, `relays`: the application on the nodes
 // - `operator`, `remedies`, `audit`, `process`: the operator's requests, and the nodes themselves
 // - `driver`, `disasters`, `steps`: what runs outside of the nodes, and lets the time pass
 mod actor;
 mod audit;
+mod callbacks;
 mod client;
 mod confirmations;
 mod definitions;

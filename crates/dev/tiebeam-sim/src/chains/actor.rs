@@ -12,12 +12,6 @@ pub(super) const CODE: DurableCode = Relay::APP;
 /// The target of the route.
 pub(super) const METHOD: &str = "relay/receive";
 
-/// Returns whether the route's own call publishes the item. A timer or a message publishes the others, which therefore
-/// get new keys when a restore or a recovery repeats them; `docs/known-issues.md` says so.
-pub(super) const fn publishes_at_once(item: Item) -> bool {
-    item.number.is_multiple_of(3)
-}
-
 #[derive(Default, Serialize, Deserialize)]
 struct Relay {
     received: u64,
@@ -28,7 +22,7 @@ impl Relay {
     #[call(http)]
     fn receive(&mut self, tx: &mut Tx<Self>, number: usize, topic: String) {
         self.received += 1;
-        if publishes_at_once(Item { number }) {
+        if number.is_multiple_of(3) {
             self.forward(tx, number, topic);
         } else if number.is_multiple_of(2) {
             tx.timer(self.received.to_string(), Duration::from_millis(300)).forward(number, topic);

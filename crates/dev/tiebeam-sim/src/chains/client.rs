@@ -37,6 +37,8 @@ pub(super) struct Shared {
     /// The records of routes that were counted as confirmations. A topic is read many times.
     pub(super) copies: Mutex<BTreeSet<(Location, Item)>>,
     pub(super) service: Mutex<Service>,
+    /// All requests of tasks that wait for a callback.
+    pub(super) callbacks: Mutex<Vec<Callback>>,
     /// The indexes of the links that aren't paused.
     pub(super) running: Mutex<BTreeSet<usize>>,
     /// The indexes of the links whose routes the operator has repaired, so that they refuse nothing.
@@ -47,6 +49,16 @@ pub(super) struct Shared {
     refused: Mutex<BTreeSet<(usize, Item)>>,
     /// The time until which each link is too busy for an item.
     busy_until: Mutex<BTreeMap<(usize, Item), Time>>,
+}
+
+/// A request to pass an item on, and to report that with the token.
+#[derive(Clone, Debug)]
+pub(super) struct Callback {
+    pub(super) link: Link,
+    pub(super) item: Item,
+    pub(super) key: String,
+    pub(super) token: String,
+    pub(super) is_done: bool,
 }
 
 /// Publishes items through one node, and keeps their trails.
@@ -99,6 +111,12 @@ impl Client {
         let called = lock(&self.shared.service).call(item, key);
         self.expect(item, called);
         Ok(())
+    }
+
+    /// Ends the run if a task for `item` has the key of an earlier one, but not its body.
+    pub(super) fn compare_body(&self, item: Item, key: &str, body: &str) {
+        let compared = lock(&self.shared.service).compare_body(key, body);
+        self.expect(item, compared);
     }
 
     /// Records that a link has finished the record at `source`.

@@ -11,6 +11,9 @@ pub(super) const SIGNAL: &str = "item";
 /// The activity that the worker on the edge serves.
 pub(super) const ACTIVITY: &str = "pack";
 
+/// The error after which a callback's task is retried.
+pub(super) const BUSY_ERROR: &str = "Busy";
+
 /// The children of a family.
 const APPROVAL: &str = "approval";
 const DELIVERY: &str = "delivery";
@@ -26,6 +29,8 @@ pub(super) fn of_link(link: Link) -> Vec<(String, Value)> {
             vec![(APPROVAL.to_owned(), approval), (DELIVERY.to_owned(), delivery()), own(parent())]
         }
         LinkKind::Activity => vec![own(single("Pack", activity(link)))],
+        LinkKind::Callback => vec![own(single("Ask", callback()))],
+        LinkKind::Map => vec![own(map(link))],
         _ => Vec::new(),
     }
 }
@@ -78,6 +83,38 @@ fn activity(link: Link) -> Value {
         task["TimeoutSeconds"] = json!(15);
     }
     task
+}
+
+fn callback() -> Value {
+    json!({
+        "Type": "Task",
+        "Resource": format!("{HTTP_INVOKE}.waitForTaskToken"),
+        "Parameters": {
+            "ApiEndpoint": "http://service.invalid/",
+            "Method": "POST",
+            "RequestBody": {"input.$": "$", "token.$": "$$.Task.Token"},
+        },
+        "Retry": [{"ErrorEquals": [BUSY_ERROR], "IntervalSeconds": 1}],
+    })
+}
+
+/// All iterations reach the same state, in a random order. The map of every other link is distributed.
+fn map(link: Link) -> Value {
+    let mut iteration = after_pause("Iterate", http_task());
+    if link.index % 2 == 1 {
+        iteration["ProcessorConfig"] = json!({"Mode": "DISTRIBUTED", "ExecutionType": "STANDARD"});
+    }
+
+    json!({"StartAt": "List", "States": {
+        "List": {"Type": "Pass", "Parameters": {"input.$": "$", "work": ["Approve", "Deliver", "Rest"]}, "Next": "Each"},
+        "Each": {
+            "Type": "Map",
+            "ItemsPath": "$.work",
+            "ItemSelector": {"input.$": "$.input", "work.$": "$$.Map.Item.Value"},
+            "ItemProcessor": iteration,
+            "End": true,
+        },
+    }})
 }
 
 fn http_task() -> Value {

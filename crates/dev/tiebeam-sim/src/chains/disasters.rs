@@ -7,10 +7,9 @@ use tiebeam_admin_client::operations::RestoreBackup;
 use tiebeam_wire::{GroupId, NodeId};
 use tiebeam_world::lock;
 
-use super::actor;
 use super::driver::Driver;
 use super::ledger::{Item, Time};
-use super::link::{Link, LinkKind, Reader, topic_name};
+use super::link::{Link, Reader, topic_name};
 use super::operator::Operator;
 use crate::node_context::random_in;
 use crate::simulation::SECOND;
@@ -153,11 +152,6 @@ impl Driver {
         self.pass(SECOND / 10)?;
         self.ledger().roll_back(saved_until..self.now());
         self.ledger().forget_deliveries(unsaved_from);
-
-        if self.links().iter().any(|link| link.kind == LinkKind::Actor) {
-            let items = self.ledger().offered().into_iter().filter(|item| !actor::publishes_at_once(*item));
-            lock(&self.shared().service).allow_new_keys(items);
-        }
         Ok(())
     }
 

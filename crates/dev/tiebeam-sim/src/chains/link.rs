@@ -30,6 +30,10 @@ pub enum LinkKind {
     RustFamily,
     /// A route starts a definition whose task waits for a worker, which publishes the item.
     Activity,
+    /// A route starts a definition whose task sends its token to a service, which publishes the item and calls back.
+    Callback,
+    /// A route with a `workflow_id` starts a definition with a `Map`. One iteration approves the item, and one publishes it.
+    Map,
 }
 
 impl LinkKind {
@@ -83,7 +87,9 @@ impl Link {
             | LinkKind::Task
             | LinkKind::Family
             | LinkKind::RustFamily
-            | LinkKind::Activity => Reader::Route,
+            | LinkKind::Activity
+            | LinkKind::Callback
+            | LinkKind::Map => Reader::Route,
         }
     }
 
@@ -96,6 +102,8 @@ impl Link {
                 | LinkKind::Family
                 | LinkKind::RustFamily
                 | LinkKind::Activity
+                | LinkKind::Callback
+                | LinkKind::Map
         )
     }
 }

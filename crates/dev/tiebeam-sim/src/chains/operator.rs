@@ -98,11 +98,14 @@ impl Operator {
             _ => json!({"workflow": link.name()}),
         };
 
+        let workflow_id = (link.kind == LinkKind::Map).then(|| format!(r#""{}.number-" & number"#, link.name()));
+
         serde_json::from_value(json!({
             "name": link.name(),
             "from": {"topic": link.source()},
             "to": to,
             "transform": transform,
+            "workflow_id": workflow_id,
             "start": "beginning",
             "paused": !self.client.is_running(link),
             "retries": [format!("{}ms", random_in(100..500))],
@@ -164,6 +167,9 @@ impl Operator {
 
 /// Returns the expression that makes the value for a route's target.
 fn transform(link: Link) -> String {
+    // A route that is created again has new keys. With the same id and another input, its records would be dead letters.
+    let key = if link.kind == LinkKind::Map { "''" } else { "$record.idempotency_key" };
+
     match link.kind {
         LinkKind::Route => r#"{"number": number, "origin": [$record.partition, $record.offset]}"#.to_owned(),
         LinkKind::Actor => format!(r#"{{"number": number, "topic": "{}"}}"#, link.target()),
@@ -172,8 +178,8 @@ fn transform(link: Link) -> String {
                 "link": {link},
                 "item": {{"number": number}},
                 "is_malformed": number % {MALFORMED_ONE_IN} = {index},
-                "key": $record.idempotency_key,
-                "child_name": number % 2 = 0 ? $record.idempotency_key : null
+                "key": {key},
+                "child_name": number % 2 = 0 ? {key} : null
             }}"#,
             index = link.index,
             link = json!(link),

@@ -14,7 +14,7 @@ use tiebeam_world::lock;
 use super::client::{Client, Shared};
 use super::link::{Link, LinkKind, Reader};
 use super::operator::Operator;
-use super::{actor, relays, worker, workflows};
+use super::{actor, callbacks, relays, worker, workflows};
 use crate::environment::Environment;
 use crate::node_context::NodeContext;
 use crate::workload::Cores;
@@ -92,6 +92,9 @@ impl Application for App {
             // A node that stops waits for its tasks, so the consumers can commit what they have done.
             for link in links.iter().filter(|link| link.reader() != Reader::Route) {
                 drop(handle.tasks().spawn(&link.name(), relays::run(client.clone(), *link)).await?);
+            }
+            if links.iter().any(|link| link.kind == LinkKind::Callback) {
+                drop(tiebeam_world::spawn("sim.callbacks", callbacks::run(client.clone())));
             }
             if links.iter().any(|link| link.kind == LinkKind::Activity) {
                 drop(tiebeam_world::spawn("sim.worker", worker::run(client)));

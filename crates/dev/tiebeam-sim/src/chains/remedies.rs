@@ -26,8 +26,7 @@ impl Remedy {
     const fn of(input: &Input) -> Self {
         match input.item.number % 3 {
             _ if input.is_malformed => Self::Replace,
-            // A replacement wouldn't get the signal that a consumer has sent.
-            0 if matches!(input.link.reader(), Reader::Route) => Self::Replace,
+            0 => Self::Replace,
             // Only definitions can be redriven.
             2 if !matches!(input.link.kind, LinkKind::Workflow | LinkKind::RustFamily) => Self::Redrive,
             _ => Self::Retry,

@@ -11,6 +11,8 @@ pub(super) enum KeyError {
     SecondKey { item: Item, first: String, second: String },
     #[error("item {} has no effect: its key {key} is that of item {}", item.number, owner.number)]
     SharedKey { item: Item, owner: Item, key: String },
+    #[error("the key {key} came with the body {first}, and now with {second}")]
+    OtherBody { key: String, first: String, second: String },
 }
 
 /// The effects so far. The service runs outside of the cluster, so it keeps them through restores and recoveries.
@@ -18,6 +20,7 @@ pub(super) enum KeyError {
 pub(super) struct Service {
     keys: BTreeMap<Item, String>,
     owners: BTreeMap<String, Item>,
+    bodies: BTreeMap<String, String>,
     /// The items that may have several effects.
     repeatable: BTreeSet<Item>,
 }
@@ -33,6 +36,15 @@ impl Service {
         let first = self.keys.entry(item).or_insert_with(|| key.to_owned());
         if first != key && !self.repeatable.contains(&item) {
             return Err(KeyError::SecondKey { item, first: first.clone(), second: key.to_owned() });
+        }
+        Ok(())
+    }
+
+    /// Refuses a known key with another body. A service would answer with the result of the first one.
+    pub(super) fn compare_body(&mut self, key: &str, body: &str) -> Result<(), KeyError> {
+        let first = self.bodies.entry(key.to_owned()).or_insert_with(|| body.to_owned());
+        if first != body {
+            return Err(KeyError::OtherBody { key: key.to_owned(), first: first.clone(), second: body.to_owned() });
         }
         Ok(())
     }
@@ -66,6 +78,13 @@ mod tests {
         service.allow_new_keys([FIRST]);
         let calls = [(FIRST, "a"), (FIRST, "b"), (SECOND, "c"), (SECOND, "d")];
         assert_eq!(calls.map(|(item, key)| service.call(item, key).is_ok()), [true, true, true, false]);
+    }
+
+    #[test]
+    fn key_may_come_again_only_with_its_body() {
+        let mut service = Service::default();
+        let calls = [("a", "1"), ("b", "2"), ("a", "1"), ("a", "2")];
+        assert_eq!(calls.map(|(key, body)| service.compare_body(key, body).is_ok()), [true, true, true, false]);
     }
 
     #[test]

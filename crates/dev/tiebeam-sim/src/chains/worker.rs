@@ -27,13 +27,17 @@ pub(super) async fn run(client: Client) {
 }
 
 async fn work_and_report(client: Client, task: TakenTask) {
-    let report = match work(&client, &task).await {
+    let outcome = match work(&client, &task).await {
         Ok(()) => TaskReport::Succeeded { output: "null".into() },
         Err(error) => TaskReport::Failed { error: "Failed".to_owned(), cause: format!("{error:#}") },
     };
+    report(&client, &task.token, outcome).await;
+}
 
-    while let Err(error) = client.handle.workflows().report_task(&task.token, report.clone()).await {
-        tracing::info!(token = task.token, %error, "the worker can't report");
+/// Repeats a report until the cluster has accepted or refused it.
+pub(super) async fn report(client: &Client, token: &str, outcome: TaskReport) {
+    while let Err(error) = client.handle.workflows().report_task(token, outcome.clone()).await {
+        tracing::info!(token, %error, "the worker can't report");
         if !error.is_retryable() {
             return;
         }

@@ -156,6 +156,21 @@ fn chain_ends_the_tasks_that_workers_have_reported_to_lost_cores() {
 }
 
 #[test]
+fn chain_keeps_the_keys_and_tokens_of_callbacks() {
+    chain("--seed 1 --cores 1 --links callback --steps redrive:0,restore");
+}
+
+#[test]
+fn chain_keeps_the_keys_of_the_iterations_of_maps() {
+    chain("--seed 1 --cores 1 --links map,map --steps redrive:0,restore,recreate-reader:0");
+}
+
+#[test]
+fn chain_keeps_the_keys_of_what_timers_and_messages_of_actors_publish() {
+    chain("--seed 1 --cores 1 --links actor --steps restore");
+}
+
+#[test]
 fn many_nodes_are_measured() {
     let output = output_text(&sim(&["members", "--nodes", "3", "--rounds", "1", "--bad", "10"]));
     let row = output.lines().nth(1).unwrap_or_default();
