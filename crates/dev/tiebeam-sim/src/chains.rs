@@ -17,8 +17,8 @@
 //! So an item that waits where nobody sees it counts as missing. Every workflow must have ended, too.
 //!
 //! Items may arrive in any order. An item may arrive twice, but only with the same idempotency key, which no other item
-//! has. A task that repeats a key must repeat its body. A link may repeat a record that it has confirmed only if a fault
-//! lay between.
+//! has. A task that repeats a key must repeat its body. A link may repeat a record that it has confirmed only if a
+//! fault lay between.
 
 // Files in a later line build on those in earlier lines:
 //

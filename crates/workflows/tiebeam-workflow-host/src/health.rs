@@ -25,8 +25,8 @@ const WITHOUT_PLACE: ProblemType = ProblemType::warning("workflows_without_place
 /// Running instances of a Rust workflow have taken steps for the entries of a `HashMap` or a `HashSet`, so they may
 /// repeat some entries and skip others. An instance is found when its code next runs.
 const HASH_ORDER: ProblemType = ProblemType::critical("workflows_in_hash_order", "definition", Area::Workflows);
-/// A map has ended before its items, and its `ResultWriter` couldn't write the files. This is reported until a day after
-/// the end of the instance.
+/// A map has ended before its items, and its `ResultWriter` couldn't write the files. This is reported until a day
+/// after the end of the instance.
 const UNWRITTEN_RESULTS: ProblemType = ProblemType::warning("map_results_unwritten", "definition", Area::Workflows);
 
 pub(crate) const TYPES: &[ProblemType] =

@@ -1,6 +1,6 @@
 //! The service that tasks with `.waitForTaskToken` call. It does its work later, and then reports with the token.
 //!
-//! Its requests outlast all nodes. So the tasks need no timeout, which would cover up one that the cluster has stranded.
+//! Its requests outlast all nodes. So the tasks need no timeout, which would cover up a stranded one.
 
 use std::time::Duration;
 

@@ -105,8 +105,9 @@ fn map(link: Link) -> Value {
         iteration["ProcessorConfig"] = json!({"Mode": "DISTRIBUTED", "ExecutionType": "STANDARD"});
     }
 
+    let list = json!({"input.$": "$", "work": ["Approve", "Deliver", "Rest"]});
     json!({"StartAt": "List", "States": {
-        "List": {"Type": "Pass", "Parameters": {"input.$": "$", "work": ["Approve", "Deliver", "Rest"]}, "Next": "Each"},
+        "List": {"Type": "Pass", "Parameters": list, "Next": "Each"},
         "Each": {
             "Type": "Map",
             "ItemsPath": "$.work",

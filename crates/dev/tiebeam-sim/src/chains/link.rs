@@ -32,7 +32,7 @@ pub enum LinkKind {
     Activity,
     /// A route starts a definition whose task sends its token to a service, which publishes the item and calls back.
     Callback,
-    /// A route with a `workflow_id` starts a definition with a `Map`. One iteration approves the item, and one publishes it.
+    /// A route with a `workflow_id` starts a `Map`, of which one iteration approves the item and one publishes it.
     Map,
 }
 

@@ -167,7 +167,7 @@ impl Operator {
 
 /// Returns the expression that makes the value for a route's target.
 fn transform(link: Link) -> String {
-    // A route that is created again has new keys. With the same id and another input, its records would be dead letters.
+    // A recreated route has new keys. With the same id and another input, its records would be dead letters.
     let key = if link.kind == LinkKind::Map { "''" } else { "$record.idempotency_key" };
 
     match link.kind {

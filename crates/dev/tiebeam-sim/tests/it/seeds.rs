@@ -157,7 +157,8 @@ fn chain_ends_the_tasks_that_workers_have_reported_to_lost_cores() {
 
 #[test]
 fn chain_keeps_the_keys_and_tokens_of_callbacks() {
-    chain("--seed 1 --cores 1 --links callback --steps redrive:0,restore");
+    // In this seed, callbacks are open during the backup.
+    chain("--seed 3 --cores 1 --links callback --steps redrive:0,restore");
 }
 
 #[test]

@@ -114,7 +114,7 @@ impl Marker {
         self.has_marks = true;
     }
 
-    /// Returns an array with the name of the type of `collection`, after that of the collection that it was copied from.
+    /// Returns an array with the name of the type of `collection`, after that of its original if it is a copy.
     fn type_names(&self, collection: &Expr) -> Expr {
         let original = variable(collection).and_then(|copy| self.copies.get(copy)).into_iter();
         parse_quote!([#(#original,)* ::core::any::type_name_of_val(&#collection)])
