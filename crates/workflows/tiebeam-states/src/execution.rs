@@ -20,6 +20,8 @@ mod map_run;
 mod outcome;
 mod redrive;
 mod repetition;
+mod replaying;
+mod request;
 mod revision;
 mod signals;
 mod states;
@@ -37,12 +39,12 @@ use self::compensation::{CompensableTask, Undoing};
 pub use self::environment::Environment;
 use self::environment::Environments;
 pub use self::event::{Event, Outcome, Output, TaskId, TaskRequest, TimerId};
-use self::keys::RequestKey;
 use self::map_run::MapRuns;
 pub use self::map_run::{
     IterationCount, IterationReport, MapRunReport, MapRunUpdate, RunState, RunStatus, iteration_arn, iteration_name,
 };
 use self::redrive::Redrive;
+use self::request::RequestKey;
 pub use self::revision::Revision;
 use self::signals::ReadSignals;
 pub use self::test_state::{StateTest, TestStateError, test_state};

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::branch::{BranchId, Callback, Pending};
-use super::repetition::has_idempotency_key;
+use super::request::has_idempotency_key;
 use super::{Execution, Revision, TaskId, TaskRequest, TimerId};
 
 /// The receiver of a report that has the token of a callback.

@@ -9,8 +9,7 @@ use std::sync::Arc;
 use tiebeam_expressions::work::Work;
 
 use super::branch::BranchId;
-use super::keys::Purpose;
-use super::repetition::{Sequence, has_idempotency_key};
+use super::request::{Purpose, Sequence, has_idempotency_key};
 use super::{Event, Execution, Outcome, Output, Phase, Revision, TaskId, TaskRequest, TimerId};
 use crate::definition::{Compensation, State, StateKind, Task};
 use crate::encoding::encoded_struct;

@@ -7,23 +7,10 @@
 use std::sync::Arc;
 
 use super::branch::{Branch, BranchId};
+use super::request::{Purpose, RequestKey, fnv1a, starts_workflow};
 use super::{Execution, Revision};
 use crate::definition::Resource;
-use crate::encoding::encoded_struct;
 use crate::random::Random;
-
-/// The facts besides its number on which the idempotency key of a task depends.
-#[derive(Debug, Default)]
-pub(super) struct RequestKey {
-    /// The key that the request had in the execution that this one replaces.
-    inherited: Option<String>,
-    /// The number of earlier requests of the task, each of which has ended with a reported failure.
-    pub(super) renewals: u64,
-    /// Whether the current request must not be repeated, because no report would answer it.
-    pub(super) has_ended: bool,
-}
-
-encoded_struct!(RequestKey: inherited, renewals, has_ended);
 
 impl Execution {
     /// Returns the idempotency key of the newest request of the task with this [`entry`](super::TaskRequest::entry).
@@ -115,22 +102,6 @@ impl Execution {
     }
 }
 
-/// Tells the child of a task from that of its compensation.
-#[derive(Clone, Copy)]
-pub(super) enum Purpose {
-    Task = 1,
-    Compensation = 2,
-}
-
-pub(super) fn starts_workflow(resource: &Resource) -> bool {
-    matches!(resource, Resource::Service { service, action, .. } if &**service == "states" && action.starts_with("startExecution"))
-}
-
 fn hash(words: &[u64]) -> u64 {
     words.iter().fold(0, |hash, word| Random::new([hash, *word]).next())
-}
-
-/// Returns the 64-bit hash FNV-1a, which is the same in every release and on every machine.
-pub(super) fn fnv1a(text: &str) -> u64 {
-    text.bytes().fold(0xcbf2_9ce4_8422_2325, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3))
 }

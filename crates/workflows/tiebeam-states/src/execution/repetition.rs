@@ -6,20 +6,12 @@
 use std::sync::Arc;
 
 use super::branch::{Branch, BranchId};
-use super::keys::{Purpose, fnv1a, starts_workflow};
+use super::request::{Purpose, Sequence, fnv1a, has_idempotency_key};
 use super::{Execution, Revision, TaskRequest};
 use crate::definition::{Resource, State};
 use crate::failure::Failure;
 use crate::random::Random;
 use crate::value::Value;
-
-/// The use of a sequence of random numbers. Each entry into a state has one sequence for each use.
-#[derive(Clone, Copy)]
-pub(super) enum Sequence {
-    Token = 1,
-    Request = 2,
-    Compensation = 3,
-}
 
 impl Execution {
     /// Returns the token and the input of an attempt of a branch's task.
@@ -85,11 +77,6 @@ impl Execution {
         let uuid = Random::new([random.next(), random.next() ^ work]).uuid();
         format!("{}/{uuid}", self.identity.id).into()
     }
-}
-
-/// A worker gets no key, and each attempt to start a workflow may start one of its own, as in AWS Step Functions.
-pub(super) fn has_idempotency_key(resource: &Resource) -> bool {
-    !matches!(resource, Resource::Activity(_)) && !starts_workflow(resource)
 }
 
 impl TaskRequest {

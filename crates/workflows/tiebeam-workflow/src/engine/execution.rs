@@ -263,10 +263,15 @@ impl Runner {
             };
             runner.apply_event(0, started).await?;
         }
-        runner.apply_inherited_results().await?;
-        runner.record_restarts().await?;
-        runner.catch_up().await?;
+        runner.resume().await?;
         Ok(runner)
+    }
+
+    /// Continues a started execution after its journal was replayed.
+    async fn resume(&mut self) -> Result<(), Halt> {
+        self.apply_inherited_results().await?;
+        self.record_restarts().await?;
+        self.catch_up().await
     }
 
     async fn record_restarts(&mut self) -> Result<(), Halt> {
