@@ -5,6 +5,7 @@ mod coined_words;
 mod cycles;
 mod examples;
 mod exhaustive;
+mod hidden_methods;
 mod indexes;
 mod layers;
 mod leftovers;
@@ -30,6 +31,7 @@ pub fn check(tree: &Tree) -> Vec<Finding> {
         packages::check,
         exhaustive::check,
         crate::released_paths::check,
+        hidden_methods::check,
         leftovers::check,
         lengths::check,
         plainness::check,
