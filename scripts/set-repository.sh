@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Fills in the address of the repository, as in `scripts/set-repository.sh https://github.com/OWNER/tiebeam`: in the manifests
-# of the published crates, and in the README's links, which must also work on crates.io and in the archive.
+# of the published crates, and in the README's links and dependency, which must also work on crates.io and in the archive.
 #
 # The release workflow runs this in its checkout. Don't commit the result: a command that is built with an address takes itself
 # for a published release, and `tiebeam new` then writes projects that need its version on crates.io.
@@ -24,4 +24,5 @@ sed -i '/^repository.workspace = /d; /^publish.workspace = true/a repository.wor
 [ -z "$old" ] || sed -i -E "s,\]\($old/(raw|blob)/v[^/]*/,](,g" README.md
 sed -i -E "s,\]\(([^#:)][^:)]*\.(gif|jpg|png|svg|webp))\),]($url/raw/v$version/\1),g
     s,\]\(([^#:)][^:)]*)\),]($url/blob/v$version/\1),g" README.md
+sed -i -E "s,^tiebeam = \{ path = \"[^\"]*\"(.*\}).*,tiebeam = { version = \"$version\"\1," README.md
 echo "the repository is $url"

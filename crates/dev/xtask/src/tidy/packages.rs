@@ -12,6 +12,8 @@ pub(super) fn check(tree: &Tree) -> Vec<Finding> {
     let read = |path: &str| tree.text(path).and_then(|text| text.parse::<Table>().ok()).unwrap_or_default();
     let workspace = read("Cargo.toml");
     let version = value_at(&workspace, &["workspace", "package", "version"]).and_then(Value::as_str);
+    // With a range, a release would be built with the inner crates of a later one.
+    let requirement = version.map(|version| format!("={version}"));
     let crates = crates(tree);
     let is_published =
         |path: &str| value_at(&read(path), &["package", "publish"]).and_then(Value::as_bool) != Some(false);
@@ -33,9 +35,9 @@ pub(super) fn check(tree: &Tree) -> Vec<Finding> {
             if !is_published(other.path) {
                 findings.push(Finding::file(this.path, format!("depends on {name}, which is not published")));
             } else if value_at(&workspace, &["workspace", "dependencies", name, "version"]).and_then(Value::as_str)
-                != version
+                != requirement.as_deref()
             {
-                let message = format!("dependency {name} needs the workspace's version beside its path");
+                let message = format!("dependency {name} needs the workspace's exact version beside its path");
                 findings.push(Finding::file("Cargo.toml", message));
             }
         }
@@ -69,7 +71,7 @@ mod tests {
             "tiebeam-b = { path = \"crates/tiebeam-b\" }",
             "[package]\nname = \"tiebeam-b\"\n",
             &[
-                "Cargo.toml: dependency tiebeam-b needs the workspace's version beside its path",
+                "Cargo.toml: dependency tiebeam-b needs the workspace's exact version beside its path",
                 "crates/tiebeam-b/Cargo.toml: has no description, which a registry asks for",
                 "crates/tiebeam-b/Cargo.toml: has no LICENSE-APACHE beside it: link it to that of the workspace",
             ],
@@ -79,7 +81,7 @@ mod tests {
     #[test]
     fn published_crate_that_needs_a_private_one_is_reported() {
         found(
-            "tiebeam-b = { version = \"1.2.0\", path = \"crates/tiebeam-b\" }",
+            "tiebeam-b = { version = \"=1.2.0\", path = \"crates/tiebeam-b\" }",
             "[package]\npublish = false\n",
             &["crates/tiebeam-a/Cargo.toml: depends on tiebeam-b, which is not published"],
         );

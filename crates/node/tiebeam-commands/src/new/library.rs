@@ -71,7 +71,7 @@ impl Library {
     /// Returns the keys with which the project's manifest finds the crate.
     pub(super) fn dependency(&self) -> String {
         match self {
-            Self::Published => format!("version = \"{VERSION}\""),
+            Self::Published => format!("version = \"={VERSION}\""),
             Self::Git(url) => format!("version = \"{VERSION}\", git = {}", Value::from(url.as_str())),
             Self::Linked(path) => format!("path = {}", Value::from(path.display().to_string())),
             Self::Vendored(_) => format!("path = \"{}/{}\"", vendor::DIR, vendor::MAIN_CRATE),
@@ -199,7 +199,7 @@ mod tests {
     fn published_command_uses_the_published_crate_even_beside_sources() {
         let sources = sources_of(VERSION);
         let library = Library::by_default("https://git.example/tiebeam", &[sources.path().to_owned()]).unwrap();
-        assert_eq!(library.dependency(), format!("version = \"{VERSION}\""));
+        assert_eq!(library.dependency(), format!("version = \"={VERSION}\""));
     }
 
     #[test]
