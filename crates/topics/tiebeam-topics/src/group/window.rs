@@ -32,9 +32,9 @@ const UNPARKED_PER_SUCCESS: usize = 2;
 /// The shortest pause before a retry for which records are deferred. Reading them twice costs more than a shorter one.
 const DEFERRING_PAUSE_MIN: Duration = Duration::from_secs(1);
 
-/// How often a record is parked before its first [trial](super::trial), and between two of them.
-const PARKS_BEFORE_TRIAL: u32 = 5;
-const PARKS_BETWEEN_TRIALS: u32 = 12;
+/// How long a record is parked before its first [trial](super::trial), and between two of them.
+const TRIAL_DELAY: Duration = Duration::from_secs(25);
+const TRIAL_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The most records that follow the waiting one in a trial. A handler may leave most of them out.
 const TRIAL_RECORDS_MAX: usize = 100;
@@ -98,6 +98,8 @@ struct Unfinished {
     isolated_failure: Option<FailureNumber>,
     /// How often it was parked.
     parks: u32,
+    /// When its next trial is due; `None` until it is parked.
+    trial_at: Option<Instant>,
 }
 
 /// The evidence that a record is the cause of its failures.
@@ -208,6 +210,7 @@ impl Window {
             first_failure: None,
             isolated_failure: None,
             parks: 0,
+            trial_at: None,
         };
         self.unfinished.insert(offset, unfinished);
     }
@@ -322,6 +325,8 @@ impl Window {
         record.attempts -= 1;
         record.is_running = false;
         record.parks = record.parks.saturating_add(1);
+        record.trial_at.get_or_insert(now + TRIAL_DELAY);
+
         self.blocking.insert(offset);
         self.parked.push_back(offset);
         self.unpark_at = now + pause;
@@ -331,12 +336,14 @@ impl Window {
     }
 
     /// Returns the records to try behind the one at `offset`, if that is due for a trial in place of being parked.
-    pub(super) fn trial_records(&self, offset: Offset) -> Option<Vec<Record>> {
-        let is_due = self.unfinished.get(&offset)?.parks % PARKS_BETWEEN_TRIALS == PARKS_BEFORE_TRIAL;
+    pub(super) fn begin_trial(&mut self, offset: Offset, now: Instant) -> Option<Vec<Record>> {
+        let is_due = self.unfinished.get(&offset)?.trial_at? <= now;
         // A record that is ready can show as much, and its success costs no dead letter.
         if !is_due || !self.ready.is_empty() {
             return None;
         }
+
+        self.in_progress(offset).trial_at = Some(now + TRIAL_INTERVAL);
         let followers: Vec<Record> = self.trial_followers(offset).into_iter().cloned().collect();
         (!followers.is_empty()).then_some(followers)
     }
@@ -581,13 +588,14 @@ mod tests {
         let records: Vec<_> = (0..2 * RECORDS_MAX as u64).map(|offset| record(offset, "a")).collect();
         let mut window = Window::new(at(0), Batching::Single);
         let mut trials = Vec::new();
-        for now in 0..20 {
+        for now in (0..100).step_by(5) {
             read(&mut window, &records);
             assert_eq!(next(&mut window, now), Some((0, 1)));
-            trials.extend(window.trial_records(at(0)).map(|followers| (now, followers[0].offset, followers.len())));
+            let followers = window.begin_trial(at(0), second(now));
+            trials.extend(followers.map(|followers| (now, followers[0].offset, followers.len())));
             window.park(at(0), second(now), RETRIES[0]);
         }
-        assert_eq!(trials, [(5, at(1), TRIAL_RECORDS_MAX), (17, at(1), TRIAL_RECORDS_MAX)]);
+        assert_eq!(trials, [(25, at(1), TRIAL_RECORDS_MAX), (85, at(1), TRIAL_RECORDS_MAX)]);
     }
 
     #[test]
