@@ -15,7 +15,8 @@ impl Topics {
         tiebeam_world::consume_budget().await;
         check_name_length(topic)?;
         let found = self.inner.admin.latest_entry(topic).await.map_err(CatalogError::into_topic_error)?;
-        found.map(|entry| entry.config.clone()).ok_or_else(|| TopicError::NotFound(topic.to_owned()))
+        let entry = found.ok_or_else(|| TopicError::NotFound(topic.to_owned()))?;
+        Ok(entry.config.clone().without_lineage())
     }
 
     /// Returns the values that are in force for a topic. The result may be a few seconds old.

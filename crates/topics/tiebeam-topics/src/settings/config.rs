@@ -65,6 +65,12 @@ impl TopicConfig {
         self
     }
 
+    /// Returns only what users can set. A topic that is created with these must not share the identity of the records.
+    pub(crate) fn without_lineage(mut self) -> Self {
+        self.0.remove(LINEAGE);
+        self
+    }
+
     /// Replaces all settings by those of `new`. The lineage stays, since it describes the records.
     pub(super) fn replace(&mut self, new: &Self) {
         self.0.retain(|name, _| name == LINEAGE);
