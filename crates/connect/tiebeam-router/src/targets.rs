@@ -203,7 +203,7 @@ impl Targets {
         }
 
         let existing = self.workflows.details(id).await.map_err(|error| outage(&error))?;
-        if existing.is_some_and(|existing| existing.has_history && existing.input != input) {
+        if existing.is_some_and(|existing| existing.has_history && !is_same_input(&existing.input, input)) {
             return Err(SendError::Permanent(format!("workflow {id} exists already, and has another input")));
         }
         Ok(())
@@ -235,6 +235,12 @@ impl Targets {
         value.set_sensitive(true);
         Ok(value)
     }
+}
+
+/// Blanks and the order of fields don't count in JSON.
+fn is_same_input(one: &[u8], other: &[u8]) -> bool {
+    let parse = |input| serde_json::from_slice::<serde_json::Value>(input).ok();
+    one == other || parse(one).is_some_and(|one| Some(one) == parse(other))
 }
 
 /// Returns the record for a target topic, which gives it a new timestamp.

@@ -155,7 +155,7 @@ fn two_routes_copy_one_record_as_two_items_and_a_workflow_gets_its_id_from_it() 
     shop.0.core().until_printed(&["workflow", "show", "order-7"], "completed");
 
     // The same order again is done already, but nobody has handled the corrected one.
-    let records = [r#"{"id": 7}"#, r#"{"id": 7, "count": 2}"#, r#"{"id": 8}"#].map(|value| json!({ "value": value }));
+    let records = [r#"{"id":7}"#, r#"{"id": 7, "count": 2}"#, r#"{"id": 8}"#].map(|value| json!({ "value": value }));
     shop.post("orders/records", "b", &json!({ "records": records }));
     shop.0.until_route("start", RouteState::Running, 0, 1);
 }
@@ -168,7 +168,7 @@ fn repeated_request_to_publish_is_stored_once() {
     shop.run(&["topic", "alter", "orders", "--set", "max.message.bytes=4096"]);
 
     // Each partition gets more batches than it remembers of one producer.
-    let record = |number: u32| json!({ "key": (number % 2 == 0).then(|| number.to_string()), "value": "tea" });
+    let record = |number: u32| json!({ "key": number.is_multiple_of(2).then(|| number.to_string()), "value": "tea" });
     let many = json!({ "records": (0..2_000).map(record).collect::<Vec<_>>() });
     let positions = shop.post("orders/records", "a", &many);
     assert_eq!(shop.post("orders/records", "a", &many), positions);
