@@ -37,7 +37,7 @@ pub(crate) fn measure(led: impl Iterator<Item = HostedPartition>, scrape: &mut S
         let open = hosted.group.read(Partition::lags_with_done_records);
         for ConsumerStatus { name, offset } in &status.consumers {
             let [topic, partition] = labels(status);
-            let lag = open.get(name).copied().unwrap_or(status.end_offset.saturating_sub(*offset));
+            let lag = open.get(name).copied().unwrap_or_else(|| status.end_offset.saturating_sub(*offset));
             rows.push(([topic, partition, name.clone()], lag));
         }
     }

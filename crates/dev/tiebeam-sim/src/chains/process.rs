@@ -91,7 +91,8 @@ impl Application for App {
 
             // A node that stops waits for its tasks, so the consumers can commit what they have done.
             for link in links.iter().filter(|link| link.reader() != Reader::Route) {
-                drop(handle.tasks().spawn(&link.name(), relays::run(client.clone(), *link)).await?);
+                let relay = Box::pin(relays::run(client.clone(), *link));
+                drop(handle.tasks().spawn(&link.name(), relay).await?);
             }
             if links.iter().any(|link| link.kind == LinkKind::Callback) {
                 drop(tiebeam_world::spawn("sim.callbacks", callbacks::run(client.clone())));

@@ -39,7 +39,8 @@ impl Partition {
     pub(super) fn answer_done(&self, request: &[u8]) -> Option<Bytes> {
         Some(match DoneQuery::decode(request)? {
             DoneQuery::Ranges { consumer } => {
-                command::encode(self.consumers.done().get(&consumer).unwrap_or(&OffsetRanges::default()))
+                let none = OffsetRanges::default();
+                command::encode(self.consumers.done().get(&consumer).unwrap_or(&none))
             }
             DoneQuery::Lags => command::encode(&self.lags_with_done_records()),
             DoneQuery::Generation => command::encode(&self.producers.generation()),
