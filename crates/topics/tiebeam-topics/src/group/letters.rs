@@ -12,8 +12,9 @@ use super::delivery::Delivery;
 use crate::batch::{
     BATCH_BYTES_MAX, BATCH_HEADER_BYTES, HEADERS_MAX, LARGE_BATCH_BYTES_MAX, PLAIN_HEADERS_MAX, PushError, Record,
 };
-use crate::catalog::TopicError;
+use crate::catalog::{Mode, TopicError};
 use crate::item::ItemId;
+use crate::settings::SettingChanges;
 use crate::{Position, PublishError, Topics};
 
 /// Pauses between attempts to publish a dead letter.
@@ -170,7 +171,8 @@ impl DeadLetters {
     /// Lets the topic take a batch of `bytes`. Returns false if the cluster's version allows no other limit.
     async fn raise_limit(&self, bytes: usize) -> Result<bool, TopicError> {
         let bytes_max = bytes.next_power_of_two().min(LARGE_BATCH_BYTES_MAX);
-        match self.topics.update(&self.name).set("max.message.bytes", bytes_max).await {
+        let settings = SettingChanges::new().set("max.message.bytes", bytes_max);
+        match self.topics.admin().alter_settings(&self.name, settings, Mode::Apply).await {
             Ok(_) => Ok(true),
             Err(TopicError::Setting(_)) => Ok(false),
             Err(error) => Err(error),
