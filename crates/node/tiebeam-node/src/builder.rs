@@ -38,7 +38,7 @@ use crate::program::Program;
 /// | [`dir`](Self::dir) | a cluster of one node that keeps its data in a directory |
 /// | [`join`](Self::join) | an edge of such a cluster, in a second process |
 /// | [`config_file`](Self::config_file) | a core or an edge of any cluster |
-/// | none of them | the node that the environment configures, if it has `TIEBEAM_CLUSTER_CORES` or `TIEBEAM_CLUSTER_SEEDS`; otherwise a single node at the default ports, with its data in `.tiebeam/single` |
+/// | none of them | the node that [`set`](Self::set) and the environment configure, if either has `cluster.cores` or `cluster.seeds`; otherwise a single node at the default ports, with its data in `.tiebeam/single` |
 ///
 /// If a deployment runs the program with `process.node`, the node is an edge of that cluster, unless it is in memory.
 ///
@@ -64,6 +64,8 @@ impl NodeBuilder {
     }
 
     /// Adds an application that runs only if the node's configuration has its section `[apps.NAME]`.
+    ///
+    /// Without a [`config_file`](Self::config_file), [`set`](Self::set) one of the section's keys.
     pub fn optional_app(mut self, app: impl Application) -> Self {
         self.launch.add_optional_app(Arc::new(app));
         self
@@ -77,8 +79,9 @@ impl NodeBuilder {
 
     /// Keeps the node's data in `dir`, where keys, topics and workflows still are at the next start.
     ///
-    /// The first start creates the directory with all that a node needs: certificates, a secret, a configuration and
-    /// free addresses on this machine.
+    /// The first start creates the directory with all that a node needs: certificates, a secret and free addresses on
+    /// this machine. Each start generates the configuration `core-1.toml` anew, and warns if that drops an edit. Change
+    /// keys with [`set`](Self::set) instead.
     pub fn dir(mut self, dir: impl Into<PathBuf>) -> Self {
         self.launch.source = Source::Dir(dir.into());
         self
@@ -105,13 +108,18 @@ impl NodeBuilder {
     /// let builder = tiebeam::Node::builder().set("node.zone", "eu-west-1a").set("apps.shop.currency", "EUR");
     /// ```
     ///
-    /// The start fails if the key is unknown or the value is wrong.
+    /// The start fails if the key is unknown or the value is wrong. A node that generates its own configuration also
+    /// refuses the keys by which its cluster finds and trusts it: `node.id`, `node.name`, `node.role`, `node.dir`,
+    /// `listen.quic`, `tls.ca`, `tls.cert`, `tls.key`, `cluster.name`, `cluster.cookie`, `cluster.cores` and
+    /// `cluster.seeds`.
     pub fn set(mut self, key: &str, value: impl Serialize) -> Self {
         self.launch.keys.set(key, toml::Value::try_from(value));
         self
     }
 
     /// Gives [`run`](Self::run) these arguments instead of the process's, for a program that has its own command line.
+    ///
+    /// [`start`](Self::start) reads no command line, and fails if it is given one.
     pub fn args(mut self, arguments: impl IntoIterator<Item: Into<OsString>>) -> Self {
         self.arguments = Some(arguments.into_iter().map(Into::into).collect());
         self
@@ -129,6 +137,9 @@ impl NodeBuilder {
     /// Returns [`StartError`] with the cause, for instance if another process runs a node in the same directory.
     /// Nothing is left running then.
     pub fn start(self) -> BoxFuture<'static, Result<Node, StartError>> {
+        if self.arguments.is_some() {
+            return Box::pin(std::future::ready(Err(StartError::UnreadArguments)));
+        }
         Box::pin(self.launch.start_connected())
     }
 

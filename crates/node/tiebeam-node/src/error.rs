@@ -83,6 +83,9 @@ pub enum StartError {
         /// How many nodes can join.
         limit: usize,
     },
+    /// The builder has arguments, which only `run` reads.
+    #[error("`start` reads no arguments; hint: end the builder with `run`, or remove `args`")]
+    UnreadArguments,
     /// Two applications have durable actors of this kind.
     #[error("two applications have durable actors of the kind {0}; hint: #[durable(kind = \"other\")]")]
     DuplicateKind(&'static str),

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::app::Application;
-use crate::config::{Config, ConfigLoader, ConfigSource, ProgramKeys};
+use crate::config::{Config, ConfigError, ConfigLoader, ConfigSource, ProgramKeys};
 use crate::embedded;
 use crate::error::StartError;
 use crate::local::{self, KAFKA, LocalError, Ports};
@@ -20,10 +20,26 @@ const SINGLE_DIR: &str = ".tiebeam/single";
 /// How long a start waits for a connection to the cluster that the node joins.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// The keys that a generated configuration decides. The directory's other files and nodes depend on them.
+const GENERATED_KEYS: [&str; 12] = [
+    "node.id",
+    "node.name",
+    "node.role",
+    "node.dir",
+    "listen.quic",
+    "tls.ca",
+    "tls.cert",
+    "tls.key",
+    "cluster.name",
+    "cluster.cookie",
+    "cluster.cores",
+    "cluster.seeds",
+];
+
 /// Where a node's configuration comes from.
 #[derive(Clone, Debug, Default)]
 pub(crate) enum Source {
-    /// The environment, if it names a cluster. Otherwise the node runs alone in [`SINGLE_DIR`].
+    /// The program's keys and the environment, if they name a cluster. Otherwise the node runs alone in [`SINGLE_DIR`].
     #[default]
     Environment,
     /// A new temporary directory.
@@ -86,9 +102,15 @@ impl Launch {
         &self.apps
     }
 
+    /// Reads what the user has configured, which needs no prepared files.
+    pub(crate) fn read_without_generated(&self) -> ConfigSource {
+        let path = if let Source::File(path) = &self.source { Some(path.clone()) } else { None };
+        ConfigLoader::with_host(path, self.keys.clone()).read()
+    }
+
     /// Writes the certificates and the configuration of a node that has none.
     pub(crate) fn prepare(self) -> Result<Prepared, StartError> {
-        let files = Files::prepare(&self.source)?;
+        let files = Files::prepare(&self.source, &self.keys)?;
 
         let loader = match &files {
             Files::Configured(path) => ConfigLoader::with_host(path.clone(), self.keys),
@@ -146,18 +168,26 @@ impl Prepared {
 }
 
 impl Files {
-    fn prepare(source: &Source) -> Result<Self, StartError> {
+    fn prepare(source: &Source, keys: &ProgramKeys) -> Result<Self, StartError> {
         match source {
             Source::Memory => {
+                refuse_generated_keys(keys)?;
                 let dir = TemporaryDir::new()?;
                 Ok(Self::Memory { config: embedded::lay_out_core(dir.path())?, dir })
             }
             Source::File(path) => Ok(Self::Configured(Some(path.clone()))),
             _ if ConfigSource::is_hosted() => Ok(Self::Hosted),
-            Source::Environment if environment_names_cluster() => Ok(Self::Configured(None)),
-            Source::Environment => Ok(Self::Configured(lay_out_single()?)),
-            Source::Dir(dir) => Ok(Self::Core { config: embedded::lay_out_core(dir)? }),
+            Source::Environment if names_cluster(keys) => Ok(Self::Configured(None)),
+            Source::Environment => {
+                refuse_generated_keys(keys)?;
+                Ok(Self::Configured(lay_out_single()?))
+            }
+            Source::Dir(dir) => {
+                refuse_generated_keys(keys)?;
+                Ok(Self::Core { config: embedded::lay_out_core(dir)? })
+            }
             Source::Join(dir) => {
+                refuse_generated_keys(keys)?;
                 let (edge, lock) = embedded::reserve_edge(dir)?;
                 Ok(Self::Edge { config: edge.config, lock })
             }
@@ -165,8 +195,15 @@ impl Files {
     }
 }
 
-fn environment_names_cluster() -> bool {
-    ["TIEBEAM_CLUSTER_CORES", "TIEBEAM_CLUSTER_SEEDS"].iter().any(|name| std::env::var_os(name).is_some())
+fn names_cluster(keys: &ProgramKeys) -> bool {
+    let is_set = |key, variable| keys.contains(key) || std::env::var_os(variable).is_some();
+    is_set("cluster.cores", "TIEBEAM_CLUSTER_CORES") || is_set("cluster.seeds", "TIEBEAM_CLUSTER_SEEDS")
+}
+
+fn refuse_generated_keys(keys: &ProgramKeys) -> Result<(), ConfigError> {
+    let Some(key) = GENERATED_KEYS.into_iter().find(|key| keys.contains(key)) else { return Ok(()) };
+    let reason = "this node generates its own configuration, which decides that key; hint: use `config_file`";
+    Err(ConfigError::Set { key: key.to_owned(), reason: reason.to_owned() })
 }
 
 /// Writes the files of a cluster with a single core at the default ports, and returns its configuration.

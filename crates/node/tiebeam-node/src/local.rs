@@ -29,6 +29,12 @@ pub const KAFKA: &str = "[kafka]\nlisten = \"127.0.0.1:9092\"\nrequired = false\
 /// Lets a core run the instances of deployments, as a cluster without edges needs. A small program has none.
 pub(crate) const SERVICES_ON_CORE: &str = if cfg!(feature = "node") { "[services]\non_core = true\n\n" } else { "" };
 
+/// The beginning of each configuration, up to the checksum of what follows it.
+const CONFIG_HEAD: &str = "\
+# This file is generated anew at each start, which drops edits.
+# Change keys with the builder's `set`, or with TIEBEAM_SECTION_KEY variables.
+# Checksum: ";
+
 /// The number of loopback addresses to try when searching for free ports.
 const HOSTS_TRIED_MAX: u32 = 100;
 
@@ -209,13 +215,39 @@ fn write_nodes(
             fs::write(&permit, "").map_err(file_error(&permit))?;
         }
 
-        let text = config(&dir, node, &cookie, &voters) + &sections;
-        // A running node may read its file at any time, so the file is only written if it changes.
-        if fs::read_to_string(&node.config).ok().as_ref() != Some(&text) {
-            write_secret(&node.config, &text)?;
-        }
+        write_config(&node.config, &(config(&dir, node, &cookie, &voters) + &sections))?;
     }
     Ok(nodes)
+}
+
+/// Writes a configuration below a head that says that it is generated.
+fn write_config(path: &Path, body: &str) -> Result<(), LocalError> {
+    let text = with_head(body);
+    let former = fs::read_to_string(path).unwrap_or_default();
+    // A running node may read its file at any time, so the file is only written if it changes.
+    if former == text {
+        return Ok(());
+    }
+
+    if is_edited(&former) {
+        tracing::warn!(
+            path = %path.display(),
+            "generated configuration was edited, and the edit is dropped; hint: use the builder's `set`, or a \
+             TIEBEAM_SECTION_KEY variable"
+        );
+    }
+    write_secret(path, &text)
+}
+
+/// The checksum tells an edit from a file that was generated for another directory or with other sections.
+fn with_head(body: &str) -> String {
+    format!("{CONFIG_HEAD}{:08x}\n{body}", tiebeam_wire::checksum::crc32c(body.as_bytes()))
+}
+
+/// Returns whether a file has changed since it was generated. One without a head, as up to 0.1.4, counts as unchanged.
+fn is_edited(text: &str) -> bool {
+    let body = text.split_once(CONFIG_HEAD).and_then(|(_, rest)| rest.split_once('\n'));
+    body.is_some_and(|(_, body)| with_head(body) != text)
 }
 
 /// Returns the number of cores and edges in `dir`; none if it has no local cluster.

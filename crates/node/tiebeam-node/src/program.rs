@@ -16,7 +16,7 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 #[cfg(feature = "durable")]
 use self::replay::Replay;
 use crate::app::AppError;
-use crate::config::{ConfigError, ConfigSource};
+use crate::config::ConfigError;
 use crate::error::StartError;
 use crate::launch::{Launch, Source};
 use crate::local::LocalError;
@@ -145,16 +145,14 @@ impl Program {
 
         crate::process::disable_huge_pages();
 
-        // Logging is installed before any error is returned, and before the configuration is checked and warns.
-        let prepared = launch.prepare();
-        let source = match &prepared {
-            Ok(prepared) => prepared.loader.read(),
-            Err(_) => ConfigSource::read(None).with_host(),
-        };
+        // Logging is installed before any error is returned, and before preparing or checking a configuration warns.
+        let source = launch.read_without_generated();
         telemetry::install_with(source.log_format());
 
-        let prepared = prepared?;
-        let config = prepared.loader.parse(source)?;
+        // The user's file may be a pipe, which can be read only once.
+        let has_file = matches!(launch.source, Source::File(_));
+        let prepared = launch.prepare()?;
+        let config = if has_file { prepared.loader.parse(source)? } else { prepared.loader.load()? };
 
         tracing::debug!("start: configuration is valid, starting the runtime");
         let runtime = build_runtime()?;

@@ -26,6 +26,12 @@ impl ProgramKeys {
         self.values.push((key.to_owned(), value));
     }
 
+    /// Returns whether the program sets `key`, or an entry of that table.
+    pub(crate) fn contains(&self, key: &str) -> bool {
+        let mut rests = self.values.iter().filter_map(|(set, _)| set.strip_prefix(key));
+        rests.any(|rest| rest.is_empty() || rest.starts_with('.'))
+    }
+
     /// Writes the keys into the table of a file.
     fn apply(&self, file: &mut Table) -> Result<(), ConfigError> {
         for (key, value) in &self.values {

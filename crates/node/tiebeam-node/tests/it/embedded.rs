@@ -87,3 +87,46 @@ async fn key_that_the_program_sets_takes_effect_or_is_refused() {
     }
     assert!(matches!(start("node.drain_ms", "soon").await, Err(StartError::Config(ConfigError::Parse { .. }))));
 }
+
+/// Fails if a node whose program names seeds founds a cluster of its own.
+#[tokio::test(flavor = "multi_thread")]
+async fn seeds_that_the_program_sets_name_a_cluster() {
+    let dir = tempfile::tempdir().unwrap();
+    let laid_out = tiebeam_testkit::lay_out(dir.path(), 1, 1, "");
+    let core = Node::builder().config_file(&laid_out[0].config).start().await.unwrap();
+    core.handle().kv().put("greeting", "hello").await.unwrap();
+
+    let mut file: toml::Table = std::fs::read_to_string(&laid_out[1].config).unwrap().parse().unwrap();
+    file["cluster"].as_table_mut().unwrap().remove("cores");
+    let mut builder = Node::builder().set("cluster.seeds", [laid_out[0].quic.to_string()]);
+    for (section, keys) in &file {
+        for (key, value) in keys.as_table().unwrap() {
+            builder = builder.set(&format!("{section}.{key}"), value);
+        }
+    }
+
+    let edge = builder.start().await.unwrap();
+    edge.handle().cluster().wait_for_majority().await;
+    assert_eq!(value(&edge, "greeting").await.as_deref(), Some(&b"hello"[..]));
+    edge.stop().await;
+    core.stop().await;
+}
+
+#[tokio::test]
+async fn keys_that_a_generated_configuration_decides_are_refused() {
+    let dir = tempfile::tempdir().unwrap();
+    for key in ["listen.quic", "cluster.cookie", "cluster.seeds", "cluster.cores.2"] {
+        for builder in [Node::builder().dir(dir.path()), Node::builder().join(dir.path()), Node::builder().in_memory()]
+        {
+            let error = builder.set(key, "127.0.0.1:4999").start().await.unwrap_err();
+            assert!(matches!(error, StartError::Config(ConfigError::Set { .. })), "{key}: {error}");
+        }
+    }
+    assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 0);
+}
+
+#[tokio::test]
+async fn start_refuses_arguments() {
+    let started = Node::builder().in_memory().args(["--config", "node.toml"]).start().await;
+    assert!(matches!(started, Err(StartError::UnreadArguments)));
+}

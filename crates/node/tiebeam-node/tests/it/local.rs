@@ -44,3 +44,26 @@ fn only_the_owner_can_read_files_with_the_cookie() {
         assert_eq!(path.metadata().unwrap().permissions().mode() & 0o077, 0, "{}", path.display());
     }
 }
+
+#[test]
+fn only_a_dropped_edit_of_a_configuration_is_logged() {
+    let dir = tempfile::tempdir().unwrap();
+    let lay_out = |sections: &str| {
+        let log = tempfile::NamedTempFile::new().unwrap();
+        let subscriber = tracing_subscriber::fmt().with_writer(log.reopen().unwrap()).finish();
+        let _default = tracing::subscriber::set_default(subscriber);
+        local::lay_out(dir.path(), 1, 0, Ports::Free, |_| sections.to_owned()).unwrap();
+        std::fs::read_to_string(log.path()).unwrap()
+    };
+    assert_eq!(lay_out("[apps.shop]\n"), "");
+    assert_eq!(lay_out(""), "");
+
+    let path = dir.path().join("core-1.toml");
+    let generated = std::fs::read_to_string(&path).unwrap();
+    assert!(generated.starts_with("# This file is generated"), "{generated}");
+    std::fs::write(&path, format!("{generated}[apps.mail]\n")).unwrap();
+
+    let log = lay_out("");
+    assert!(log.contains("the edit is dropped") && log.contains("core-1.toml"), "{log}");
+    assert_eq!(std::fs::read_to_string(&path).unwrap(), generated);
+}
