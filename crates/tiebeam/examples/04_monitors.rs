@@ -3,7 +3,7 @@
 
 use std::collections::VecDeque;
 
-use tiebeam::actor::Ref;
+use tiebeam::actors::Ref;
 use tiebeam::{Addr, Ctx, ExitReason, Info, Pid, ReplyTo, System};
 
 /// A lock that one process can hold at a time. If the holder ends, the lock is free again.

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use tiebeam::actor::NamedAddr;
+use tiebeam::actors::NamedAddr;
 use tiebeam::supervisor::Shutdown;
 use tiebeam::{CallError, ChildSpec, ExitReason, Supervisor, SupervisorSpec, System};
 

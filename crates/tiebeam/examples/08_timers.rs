@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use tiebeam::actor::TimerId;
+use tiebeam::actors::TimerId;
 use tiebeam::{Ctx, ExitReason, Info, ReplyTo, System};
 
 /// Removes each value after a while, and prints periodically how many are left.

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tiebeam::actor::{AddrOf, BoxCall, BoxCast};
+use tiebeam::actors::{AddrOf, BoxCall, BoxCast};
 use tiebeam::{CallError, System};
 
 /// Reports and answers questions about the weather. Any actor can implement this protocol.

@@ -6,7 +6,7 @@ use std::future::IntoFuture;
 
 use std::time::Duration;
 
-use tiebeam::actor::multi_call;
+use tiebeam::actors::multi_call;
 use tiebeam::agent::{Agent, Apply};
 use tiebeam::{CallError, ChildSpec, Error, ExitReason, Supervisor, SupervisorSpec, System};
 

@@ -1,7 +1,7 @@
 //! Overflow policies: what happens to messages when a mailbox is full, and who is notified.
 #![allow(clippy::print_stdout, reason = "an example shows what happens")]
 
-use tiebeam::actor::Overflow;
+use tiebeam::actors::Overflow;
 use tiebeam::{Addr, CallError, Error, ExitReason, System};
 
 const CAPACITY: u32 = 3;

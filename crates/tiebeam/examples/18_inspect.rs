@@ -1,7 +1,7 @@
 //! Inspection: read the state of a running actor, suspend it, and trace its messages.
 #![allow(clippy::print_stdout, reason = "an example shows what happens")]
 
-use tiebeam::actor::{ProcessStatus, TraceKind, TraceLimits};
+use tiebeam::actors::{ProcessStatus, TraceKind, TraceLimits};
 use tiebeam::{Actor, CallError, Ctx, Error, ExitReason, Handler, System};
 
 /// `get_state` requires `Clone`.

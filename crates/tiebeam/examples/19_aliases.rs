@@ -3,7 +3,7 @@
 
 use std::future::IntoFuture;
 
-use tiebeam::actor::Alias;
+use tiebeam::actors::Alias;
 use tiebeam::{CallError, Ctx, ReplyTo, System};
 
 /// Offers a job and accepts the first bid.

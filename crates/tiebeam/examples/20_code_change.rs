@@ -5,7 +5,7 @@ use tiebeam::{ExitReason, System};
 
 /// The current version. In practice the two versions are different builds, and the exported state is stored in a file.
 mod old {
-    use tiebeam::actor::{CodeChange, ExportedState};
+    use tiebeam::actors::{CodeChange, ExportedState};
     use tiebeam::{Ctx, ExitReason};
 
     pub(crate) struct Poll {
@@ -48,7 +48,7 @@ mod old {
 
 /// The next version, which also counts votes against.
 mod new {
-    use tiebeam::actor::{CodeChange, ExportedState};
+    use tiebeam::actors::{CodeChange, ExportedState};
     use tiebeam::{Ctx, ExitReason};
 
     pub(crate) struct Poll {

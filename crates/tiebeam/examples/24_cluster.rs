@@ -6,7 +6,7 @@
 //! cargo run -p tiebeam --features cluster --example cluster
 #![allow(clippy::print_stdout, reason = "an example shows what happens")]
 
-use tiebeam::actor::Offer;
+use tiebeam::actors::Offer;
 use tiebeam::cluster::{Cluster, MemberEvent};
 use tiebeam::config::local::{self, Ports};
 use tiebeam::{Addr, Ctx, ExitReason, Info, Node, NodeId, ReplyTo};

@@ -18,8 +18,10 @@ pub(crate) mod workflow;
 use std::error::Error as StdError;
 use std::fmt;
 use std::ops::Deref;
+use std::sync::Arc;
 
 use self::advice::Advice;
+use self::area::Area;
 
 /// The result of a function that uses Tiebeam, `main` included. See [`Error`].
 pub type Result<T, E = Error> = std::result::Result<T, E>;
@@ -48,7 +50,8 @@ pub type Result<T, E = Error> = std::result::Result<T, E>;
 /// error is expected. `{}` prints its message, and `{:#}` and `{:?}` add its causes.
 ///
 /// Like `anyhow::Error`, it dereferences to a [`std::error::Error`] but isn't one, because `?` could otherwise not
-/// convert your errors. A library returns the error of an area instead, such as [`ActorError`](crate::actor::ActorError).
+/// convert your errors. A library returns the error of an area instead, such as
+/// [`ActorError`](crate::actors::ActorError).
 pub struct Error(Box<dyn StdError + Send + Sync>);
 
 impl Error {
@@ -73,39 +76,48 @@ impl Error {
         self.advice().may_have_been_done
     }
 
-    /// Returns the error that was converted, or the first of its sources, that has the type `E`.
+    /// Returns the error that was converted, or the first of its sources, that has the type `E`. It also looks
+    /// into the error of an area.
     #[must_use]
     pub fn downcast_ref<E: StdError + 'static>(&self) -> Option<&E> {
-        self.chain().find_map(|error| error.downcast_ref())
-    }
-
-    fn chain(&self) -> impl Iterator<Item = &(dyn StdError + 'static)> {
-        let first: &(dyn StdError + 'static) = &*self.0;
-        std::iter::successors(Some(first), |&error| error.source())
+        chain(&*self.0).find_map(|error| error.downcast_ref())
     }
 
     fn advice(&self) -> Advice {
-        let advice_of = |error| AREAS.iter().find_map(|area| area(error));
-        self.chain().find_map(advice_of).unwrap_or(Advice::UNKNOWN)
+        first_advice(&*self.0)
     }
 }
 
-/// Returns the advice of an error, if the error belongs to a certain area.
-type Area = fn(&(dyn StdError + 'static)) -> Option<Advice>;
+/// Returns `first` and its causes. Unlike `source`, it doesn't skip the error that an area's error or an `Arc` holds.
+fn chain<'a>(first: &'a (dyn StdError + 'static)) -> impl Iterator<Item = &'a (dyn StdError + 'static)> {
+    std::iter::successors(Some(first), |&error| held_by(error).or_else(|| error.source()))
+}
+
+fn held_by<'a>(error: &'a (dyn StdError + 'static)) -> Option<&'a (dyn StdError + 'static)> {
+    if let Some(shared) = error.downcast_ref::<Arc<dyn StdError + Send + Sync>>() {
+        return Some(&**shared);
+    }
+    AREAS.iter().find_map(|area| (area.held_by)(error))
+}
+
+/// Returns the advice of the first error of Tiebeam among `error` and its causes.
+fn first_advice(error: &(dyn StdError + 'static)) -> Advice {
+    let advice_of = |error| AREAS.iter().find_map(|area| (area.advice_of)(error)).or_else(|| others::advice_of(error));
+    chain(error).find_map(advice_of).unwrap_or(Advice::UNKNOWN)
+}
 
 const AREAS: &[Area] = &[
-    actors::ActorError::advice_of,
+    actors::ActorError::AREA,
     #[cfg(feature = "cluster")]
-    cluster::Error::advice_of,
+    cluster::Error::AREA,
     #[cfg(feature = "cluster")]
-    kv::Error::advice_of,
+    kv::Error::AREA,
     #[cfg(feature = "cluster")]
-    node::NodeError::advice_of,
+    node::NodeError::AREA,
     #[cfg(feature = "durable")]
-    topics::Error::advice_of,
+    topics::Error::AREA,
     #[cfg(feature = "durable")]
-    workflow::Error::advice_of,
-    others::advice_of,
+    workflow::Error::AREA,
 ];
 
 impl<E: StdError + Send + Sync + 'static> From<E> for Error {

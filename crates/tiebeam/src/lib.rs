@@ -61,7 +61,7 @@
 //!
 //! | To | Use |
 //! |---|---|
-//! | write an actor, start it and call it | [`actor`](mod@actor) |
+//! | write an actor, start it and call it | [`actors`] |
 //! | handle casts, late replies and shutdown | [`#[actor]`](macro@actor) |
 //! | set timers, and watch other actors | [`Ctx`] |
 //! | restart an actor that crashes, and find it by name | [`ChildSpec`] |
@@ -201,7 +201,7 @@
 // Examples and guides must not teach former names.
 #![doc(test(attr(deny(deprecated), allow(unused))))]
 
-pub mod actor;
+pub mod actors;
 #[cfg(feature = "admin")]
 pub mod admin;
 #[cfg(feature = "node")]
@@ -369,7 +369,7 @@ pub use tiebeam_guard as guard;
 /// - a tuple struct for each message, named after the actor and the method, as in `HelplineNext(pub String)`;
 /// - `impl Actor for Helpline`, and [`Handler`] or [`Deferred`] for each message;
 /// - the trait `HelplineClient`, implemented for [`Addr<Helpline>`](Addr) and
-///   [`NamedAddr<Helpline>`](actor::NamedAddr). Import it where you call the actor from another module. Its methods
+///   [`NamedAddr<Helpline>`](actors::NamedAddr). Import it where you call the actor from another module. Its methods
 ///   return [`Call`] and [`Cast`] without boxing;
 /// - with the feature `cluster`, the trait `HelplineVirtualClient`, which gives the methods that have a tag to the references
 ///   of virtual actors and singletons.
@@ -444,7 +444,7 @@ pub use tiebeam_macros::durable;
 ///
 /// ```
 /// use std::sync::Arc;
-/// use tiebeam::actor::{AddrOf, BoxCall, BoxCast};
+/// use tiebeam::actors::{AddrOf, BoxCall, BoxCast};
 /// use tiebeam::{CallError, Ctx, System};
 ///
 /// #[tiebeam::protocol]
@@ -513,10 +513,10 @@ pub use tiebeam_macros::durable;
 ///
 /// For the trait, the macro generates a tuple struct for each message, named after the protocol and the method, as in
 /// `LedgerBalance(pub u64)`, and the trait that addresses implement. Its calls return a [`BoxCall`], which has a
-/// [`timeout`](actor::BoxCall::timeout) and the errors of any call. Its casts return a [`BoxCast`]. For each cast there
+/// [`timeout`](actors::BoxCall::timeout) and the errors of any call. Its casts return a [`BoxCast`]. For each cast there
 /// is also a method with the prefix `try_`, which doesn't wait; mocks need not implement it.
 ///
-/// [`Addr<A>`](Addr) and [`NamedAddr<A>`](actor::NamedAddr) implement the trait for every actor `A` that handles the
+/// [`Addr<A>`](Addr) and [`NamedAddr<A>`](actors::NamedAddr) implement the trait for every actor `A` that handles the
 /// messages: each call through [`Deferred`], so that the actor may reply later, and each cast through [`Handler`]. Use
 /// `into` to convert them to an [`AddrOf`].
 ///

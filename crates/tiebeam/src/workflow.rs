@@ -230,10 +230,9 @@ pub use tiebeam_node::workflow::Wf;
 #[doc(inline)]
 pub use tiebeam_node::workflow::Workflows;
 
-/// The former name of [`RequestError`].
+// The former name of `RequestError`. A type alias could be deprecated, but programs couldn't import its variants.
 #[doc(hidden)]
-#[deprecated(since = "0.1.5", note = "renamed to `RequestError`; it converts into `workflow::Error`")]
-pub type WorkflowsError = RequestError;
+pub use tiebeam_node::workflow::WorkflowsError;
 
 /// The JSON values in histories, and the places in a definition that a [`DefinitionProblem`] names.
 ///

@@ -1,3 +1,5 @@
+use std::error::Error;
+use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
@@ -41,21 +43,56 @@ struct Retries {
 }
 
 /// Explains why a guarded call has no result.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum GuardError<E> {
     /// The breaker is open, because the service failed recently. The call was not started.
-    #[error(transparent)]
-    Open(#[from] BreakerOpen),
+    Open(BreakerOpen),
     /// The bulkhead is full, or the call had to wait for too long. The call was not started.
-    #[error(transparent)]
-    Crowded(#[from] BulkheadFull),
+    Crowded(BulkheadFull),
     /// The call did not complete in time. It may have taken effect.
-    #[error("no answer within {0:?}")]
     Timeout(Duration),
-    /// The error of the last attempt.
-    #[error("{0}")]
+    /// The error of the last attempt. `E` needn't be an [`Error`], so it isn't the source: match this variant to pass
+    /// on the error with its causes and its advice on retries.
     Call(E),
+}
+
+impl<E: fmt::Display> fmt::Display for GuardError<E> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Open(error) => fmt::Display::fmt(error, f),
+            Self::Crowded(error) => fmt::Display::fmt(error, f),
+            Self::Timeout(timeout) => write!(f, "no answer within {timeout:?}"),
+            Self::Call(error) => write!(f, "{error}"),
+        }
+    }
+}
+
+// Code that has erased the error's type can't name `E`, but learns from the source that a retry can help.
+impl<E> Error for GuardError<E>
+where
+    Self: fmt::Debug + fmt::Display,
+{
+    fn source(&self) -> Option<&(dyn Error + 'static)> {
+        match self {
+            Self::Open(error) => Some(error),
+            Self::Crowded(error) => Some(error),
+            Self::Timeout(_) => Some(&Elapsed),
+            Self::Call(_) => None,
+        }
+    }
+}
+
+impl<E> From<BreakerOpen> for GuardError<E> {
+    fn from(error: BreakerOpen) -> Self {
+        Self::Open(error)
+    }
+}
+
+impl<E> From<BulkheadFull> for GuardError<E> {
+    fn from(error: BulkheadFull) -> Self {
+        Self::Crowded(error)
+    }
 }
 
 impl Guard {

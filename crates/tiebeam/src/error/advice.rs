@@ -11,6 +11,9 @@ impl Advice {
     /// The request had no effect, and would fail again.
     pub(super) const REFUSED: Self = Self { is_retryable: false, may_have_been_done: false };
 
+    /// The request had no effect, and can succeed later.
+    pub(super) const TEMPORARY: Self = Self { is_retryable: true, may_have_been_done: false };
+
     /// The request may have had effects, and nothing suggests that a retry helps.
     pub(super) const UNKNOWN: Self = Self { is_retryable: false, may_have_been_done: true };
 }

@@ -1,7 +1,19 @@
 //! Declares the error of an area.
 
+use std::error::Error;
+
+use super::advice::Advice;
+
+/// Recognizes the errors of one area after their type is erased. Each function returns `None` for other errors.
+pub(super) struct Area {
+    /// Returns the advice of the area's error, or of one that converts into it.
+    pub(super) advice_of: fn(&(dyn Error + 'static)) -> Option<Advice>,
+    /// Returns the error that was converted into the area's error.
+    pub(super) held_by: for<'a> fn(&'a (dyn Error + 'static)) -> Option<&'a (dyn Error + 'static)>,
+}
+
 /// Declares an enum with a variant for each error of an area, and their conversions. Each variant is written like an
-/// arm of a `match` that returns its [`Advice`](super::advice::Advice).
+/// arm of a `match` that returns its [`Advice`].
 macro_rules! area_error {
     (
         $(#[$doc:meta])*
@@ -17,6 +29,11 @@ macro_rules! area_error {
         }
 
         impl $name {
+            pub(super) const AREA: super::area::Area = super::area::Area {
+                advice_of: Self::advice_of,
+                held_by: |error| error.downcast_ref().map(Self::inner),
+            };
+
             /// Returns whether the same request can succeed later.
             #[must_use]
             pub fn is_retryable(&self) -> bool {
@@ -35,7 +52,7 @@ macro_rules! area_error {
             }
 
             /// Returns the advice of `error`, if it is this error or one that converts into it.
-            pub(super) fn advice_of(error: &(dyn std::error::Error + 'static)) -> Option<Advice> {
+            fn advice_of(error: &(dyn std::error::Error + 'static)) -> Option<Advice> {
                 $(if let Some($error) = error.downcast_ref::<$type>() {
                     return Some($advice);
                 })*

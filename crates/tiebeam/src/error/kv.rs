@@ -23,7 +23,7 @@ area_error! {
         OpenCache(_: OpenCacheError) => Advice::REFUSED,
         /// A cache has no value for a key, and couldn't load one.
         Load(error: LoadError) => match error {
-            LoadError::Failed(_) => Advice::UNKNOWN,
+            LoadError::Failed(cause) => super::first_advice(&**cause),
             _ => Advice::REFUSED,
         },
         /// An entry of a cache wasn't invalidated.

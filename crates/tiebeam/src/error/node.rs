@@ -14,11 +14,14 @@ area_error! {
         /// The configuration can't be read, or has a mistake.
         Config(_: ConfigError) => Advice::REFUSED,
         /// The node didn't start.
-        Start(_: StartError) => Advice::REFUSED,
+        Start(error: StartError) => of_start(error),
         /// The directory of a cluster on this machine can't be used.
         Local(_: LocalError) => Advice::REFUSED,
         /// A program has ended with an error.
-        Program(_: ProgramError) => Advice::UNKNOWN,
+        Program(error: ProgramError) => match error {
+            ProgramError::Start(start) => of_start(start),
+            _ => Advice::UNKNOWN,
+        },
         /// The node didn't take its new credentials.
         Reload(_: ReloadError) => Advice::UNKNOWN,
         /// A certificate or its key can't be used.
@@ -38,5 +41,13 @@ area_error! {
             CancelTaskError::StillRunning(_) => Advice { is_retryable: true, may_have_been_done: true },
             _ => Advice::REFUSED,
         },
+    }
+}
+
+const fn of_start(error: &StartError) -> Advice {
+    match error {
+        // The other node may not have started yet.
+        StartError::NoNode { .. } | StartError::Unreachable { .. } | StartError::NoSeed(_) => Advice::TEMPORARY,
+        _ => Advice::REFUSED,
     }
 }

@@ -2,6 +2,7 @@
 
 use std::error::Error;
 
+use tiebeam_guard::{BreakerOpen, BulkheadFull, InsufficientTokens};
 use tiebeam_pipeline::{PipelineEnded, PipelineError};
 
 use super::advice::{Advice, ask, without_effect};
@@ -19,6 +20,12 @@ pub(super) fn advice_of(error: &(dyn Error + 'static)) -> Option<Advice> {
     case!(error: PipelineError => without_effect!(error));
     case!(error: PipelineEnded => ask!(error));
 
+    // A `GuardError` is generic, so it is recognized by its source.
+    case!(_: BreakerOpen => Advice::TEMPORARY);
+    case!(_: BulkheadFull => Advice::TEMPORARY);
+    case!(_: tiebeam_world::Elapsed => outcome_unknown(true));
+    case!(error: InsufficientTokens => Advice { is_retryable: error.ready_in.is_some(), may_have_been_done: false });
+
     #[cfg(feature = "admin")]
     case!(error: tiebeam_admin_client::Error => Advice {
         is_retryable: error.is_retryable(),
@@ -29,7 +36,11 @@ pub(super) fn advice_of(error: &(dyn Error + 'static)) -> Option<Advice> {
     {
         case!(error: tiebeam_node::log::ClientError => ask!(error));
         case!(error: tiebeam_node::alerts::AlertRuleError => outcome_unknown(error.is_retryable()));
-        case!(_: tiebeam_node::resources::Overloaded => Advice { is_retryable: true, may_have_been_done: false });
+        case!(_: tiebeam_node::resources::Overloaded => Advice::TEMPORARY);
+        case!(error: tiebeam_node::telemetry::QueryError => match error {
+            tiebeam_node::telemetry::QueryError::NoAnswer(_) => Advice::TEMPORARY,
+            _ => Advice::REFUSED,
+        });
     }
 
     #[cfg(feature = "durable")]
@@ -62,7 +73,6 @@ pub(super) fn advice_of(error: &(dyn Error + 'static)) -> Option<Advice> {
 }
 
 /// Returns the advice of an error that doesn't say whether its request has taken effect.
-#[cfg(any(feature = "cluster", feature = "docker"))]
 const fn outcome_unknown(is_retryable: bool) -> Advice {
     Advice { is_retryable, may_have_been_done: true }
 }

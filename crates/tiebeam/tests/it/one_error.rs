@@ -1,13 +1,18 @@
 //! `?` converts each error into that of its area and into `tiebeam::Error`, which keep its advice on retries.
 
 use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
 
-use tiebeam::actor::ActorError;
+use tiebeam::actors::ActorError;
+use tiebeam::cache::LoadError;
 use tiebeam::durable::DurableError;
+use tiebeam::guard::{BreakerOpen, BulkheadFull, GuardError};
 use tiebeam::supervisor::ChildError;
-use tiebeam::topics::{self, PermanentError, ProcessError, TopicError};
+use tiebeam::telemetry::QueryError;
+use tiebeam::topics::{self, PermanentError, ProcessError, PublishError, TopicError};
 use tiebeam::workflow::{self, Registry, Status, TestKit, Wf};
-use tiebeam::{CallError, Error, Node};
+use tiebeam::{CallError, Error, ExitReason, Node, System, kv};
 
 /// Returns whether the error is retryable, and whether its request may have been done.
 fn advice(error: impl Into<Error>) -> (bool, bool) {
@@ -58,6 +63,53 @@ fn error_of_an_application_has_the_advice_of_its_source() {
 }
 
 #[test]
+fn call_that_a_guard_has_refused_or_ended_is_retryable() {
+    let second = Duration::from_secs(1);
+    assert_eq!(advice(GuardError::<String>::from(BreakerOpen { retry_in: second })), (true, false));
+    assert_eq!(advice(GuardError::<String>::from(BulkheadFull { waited_max: second })), (true, false));
+    assert_eq!(advice(GuardError::<String>::Timeout(second)), (true, true));
+    assert_eq!(advice(GuardError::Call("declined")), (false, true));
+}
+
+#[test]
+fn failed_load_has_the_advice_of_its_cause() {
+    let failed = LoadError::Failed(Arc::new(CallError::Overloaded));
+    assert_eq!(advice(failed.clone()), (true, false));
+    assert!(kv::Error::from(failed.clone()).is_retryable());
+    assert_eq!(Error::from(failed).downcast_ref(), Some(&CallError::Overloaded));
+
+    assert_eq!(advice(LoadError::Failed(Arc::new(fmt::Error))), (false, true));
+}
+
+#[test]
+fn query_of_metrics_without_an_answer_is_retryable() {
+    let node = serde_json::from_str(r#"{"node": "edge-1", "reason": "no connection"}"#).unwrap();
+    assert_eq!(advice(QueryError::NoAnswer(node)), (true, false));
+    assert_eq!(advice(QueryError::UnknownNode("edge-9".to_owned())), (false, false));
+}
+
+#[tokio::test]
+async fn joining_a_node_that_has_not_started_is_retryable() {
+    let dir = tempfile::tempdir().unwrap();
+    assert_eq!(advice(Node::builder().join(dir.path()).start().await.unwrap_err()), (true, false));
+    assert_eq!(advice(Node::builder().in_memory().set("zone", 1).start().await.unwrap_err()), (false, false));
+}
+
+struct Unwilling;
+
+#[tiebeam::actor]
+impl Unwilling {
+    fn init() -> Result<Self, ActorError> {
+        Err(ExitReason::Normal.into())
+    }
+}
+
+#[tokio::test]
+async fn init_exits_with_the_reason_that_its_error_holds() {
+    assert_eq!(System::local().spawn::<Unwilling>(()).await.err(), Some(ExitReason::Normal));
+}
+
+#[test]
 fn permanent_error_stays_permanent_for_a_consumer() {
     let boxed = ProcessError::from(Error::from(PermanentError::new("malformed")));
     assert!(boxed.is::<PermanentError>());
@@ -76,6 +128,7 @@ async fn different_requests_of_an_area_share_its_error() -> tiebeam::Result<()> 
     let error = announce().await.unwrap_err();
     assert!(matches!(error, topics::Error::Publish(_)), "{error}");
     assert!(!error.is_retryable() && !error.may_have_been_done());
+    assert!(Error::from(error).downcast_ref::<PublishError>().is_some());
 
     node.stop().await;
     Ok(())

@@ -90,6 +90,17 @@ mod guest_literals;
 #[path = "../../../../testbed/releases/f10d5a0/programs/public_names.rs"]
 mod public_names;
 
+/// Imports of that release that a new module or a type alias would break. They are only compiled.
+#[allow(unused_imports, reason = "the imports are the test")]
+mod imports {
+    #[cfg(feature = "durable")]
+    use tiebeam::workflow::WorkflowsError::Client;
+    use tiebeam::{actor, protocol};
+
+    mod actor {}
+    mod protocol {}
+}
+
 /// Fails if somebody changes an example to fit a changed library, and older programs no longer compile.
 #[test]
 fn other_programs_are_examples_that_have_not_changed() {
