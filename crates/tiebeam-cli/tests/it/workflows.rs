@@ -88,7 +88,8 @@ fn definition_is_deployed_started_and_read_from_a_terminal() {
     let (code, ended) = node.tiebeam(&start);
     assert!(code == 0 && ended.contains("completed") && ended.contains(r#"{"paid":30}"#), "{ended}");
     let keys: Vec<_> = endpoint.requests().into_iter().map(|request| (request.path, request.key)).collect();
-    let expected = [("/reserve", "a/17/1"), ("/reserve", "a/17/1"), ("/charge?currency=EUR", "a/17/3")];
+    let expected =
+        [("/reserve", "a/17/Reserve.1"), ("/reserve", "a/17/Reserve.1"), ("/charge?currency=EUR", "a/17/Charge.1")];
     assert_eq!(keys, expected.map(|(path, key)| (path.to_owned(), key.to_owned())));
     let seen = history(&node, "a/17");
     let seen: Vec<_> = seen.iter().map(|(event, name)| (&**event, &**name)).collect();

@@ -18,6 +18,7 @@ mod files;
 mod keys;
 mod map_run;
 mod outcome;
+mod place;
 mod redrive;
 mod repetition;
 mod replaying;
@@ -43,6 +44,7 @@ use self::map_run::MapRuns;
 pub use self::map_run::{
     IterationCount, IterationReport, MapRunReport, MapRunUpdate, RunState, RunStatus, iteration_arn, iteration_name,
 };
+use self::place::Place;
 use self::redrive::Redrive;
 use self::request::RequestKey;
 pub use self::revision::Revision;
@@ -92,9 +94,9 @@ pub struct Execution {
     last_id: u64,
     /// How many states were entered.
     entries: u64,
-    /// The number in the idempotency key of each entry that may still need one.
-    key_numbers: BTreeMap<u64, u64>,
-    /// The keys that don't follow from their number alone, by entry.
+    /// The place of each entry that may still need an idempotency key.
+    places: BTreeMap<u64, Place>,
+    /// The keys that don't follow from their place alone, by entry.
     request_keys: BTreeMap<u64, RequestKey>,
     environments: Environments,
     /// An upper bound of the memory of all values and branches that states have created.
@@ -148,7 +150,7 @@ impl Execution {
             events_max: EVENTS_MAX,
             last_id: 0,
             entries: 0,
-            key_numbers: BTreeMap::new(),
+            places: BTreeMap::new(),
             request_keys: BTreeMap::new(),
             environments: Environments::default(),
             created_bytes: 0,

@@ -326,10 +326,10 @@ async fn wait_until_stopped(parent: &Parent<'_>, id: &str) -> Option<InstanceDet
 pub(crate) async fn abandon(workflows: Workflows, id: String, parent: String) {
     let reason = cancel_reason(&parent);
     let mut id = id;
-    let mut cancelled = workflows.cancel(&id, &reason).await;
+    let mut cancelled = workflows.cancel_itself(&id, &reason).await;
     if matches!(cancelled, Err(OperateError::Status { .. })) {
         id = newest(&workflows, &id).await;
-        cancelled = workflows.cancel(&id, &reason).await;
+        cancelled = workflows.cancel_itself(&id, &reason).await;
     }
     if let Err(error) = cancelled {
         tracing::debug!(child = id, %error, "child not cancelled");

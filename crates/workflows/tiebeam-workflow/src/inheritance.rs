@@ -1,6 +1,6 @@
 //! The idempotency keys and results that a replacement takes over from the instance that it replaces.
 //!
-//! The number in a task's key counts the states that were entered, so it changes with the definition. A replacement
+//! A task's key has the id of its instance and its place, but says nothing about its request. A replacement
 //! therefore gets a table, and finds each task in it by the name of its state and by its request. A position would say
 //! nothing: the input, a file of items or the answer of a service may have been corrected meanwhile.
 //!
@@ -39,7 +39,7 @@ pub(crate) struct Inheritance {
 pub(crate) struct RequestId {
     /// The name of the state or step.
     pub(crate) name: String,
-    /// The hash of its input.
+    /// The hash of its input and, for a task, of its resource.
     pub(crate) hash: u64,
 }
 

@@ -45,9 +45,12 @@ fn audit_and_deployment_name_what_is_missing_and_the_example_of_the_guide_runs()
     node.node.run_ok(&deploy);
     node.node.run_ok(&["topic", "create", "photos"]);
     let output = node.run("photo:1", &json!({ "photo": "a.jpg" }));
-    assert_eq!(output, Ok(json!({ "MessageId": "photo:1/2" })));
+    assert_eq!(output, Ok(json!({ "MessageId": "photo:1/Announce.1" })));
     let request = function.requests().remove(0);
-    assert_eq!((&*request.path, &*request.key, request.body), ("/resize", "photo:1/1", json!({ "photo": "a.jpg" })));
+    assert_eq!(
+        (&*request.path, &*request.key, request.body),
+        ("/resize", "photo:1/Resize.1", json!({ "photo": "a.jpg" }))
+    );
     assert_eq!(node.records("photos")[0]["value"], r#"{"thumbnail":"a.png"}"#);
 
     // The node checks for itself, whoever deploys.
@@ -216,7 +219,7 @@ fn items_are_keys_messages_are_records_and_a_function_is_a_service() {
     node.deploy("replace", &[task("dynamodb:putItem", &other)]);
     node.run("replace:1", &json!({})).unwrap();
     let events = || node.node.tiebeam(&["events", "--kind", "cluster.item-replaced", "--output", "json"]).1;
-    poll_until(events, |events| events.contains("replace:1/1"));
+    poll_until(events, |events| events.contains("replace:1/S0.1"));
     node.deploy("drop", &[task("dynamodb:deleteItem", &json!({ "TableName": "seats", "Key": key }))]);
     node.run("drop:1", &json!({})).unwrap();
     node.run("sell:3", &json!({})).unwrap();

@@ -29,7 +29,7 @@ impl Execution {
     /// its open `tasks`. From now on, the reports of its map runs only count the iterations that have succeeded so far.
     pub fn checkpoint(&mut self, tasks: &[TaskRequest]) -> Vec<u8> {
         self.map_runs.shorten();
-        self.forget_key_numbers();
+        self.forget_places();
 
         let mut to = Encoder::new(&self.machine);
         to.put(&self.revision);
@@ -107,7 +107,7 @@ impl Execution {
         let waiting = self.branches.iter().filter(|(_, branch)| !branch.callbacks.is_empty());
         let callbacks: BTreeMap<_, _> = waiting.map(|(id, branch)| (*id, branch.callbacks.clone())).collect();
 
-        to.put(&self.key_numbers);
+        to.put(&self.places);
         to.put(&self.request_keys);
         to.put(&self.environments);
         to.put(&Random::new(self.identity.seed));
@@ -115,7 +115,7 @@ impl Execution {
     }
 
     fn decode_repetitions(&mut self, from: &mut Decoder<'_>) -> Option<()> {
-        self.key_numbers = from.take()?;
+        self.places = from.take()?;
         self.request_keys = from.take()?;
         self.environments = from.take()?;
         self.identity.seed = from.take::<Random>()?.seed();

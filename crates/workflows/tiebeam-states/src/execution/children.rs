@@ -8,6 +8,7 @@ use super::branch::{
 };
 use super::environment::Subject;
 use super::map_run::DISTRIBUTED_CONCURRENCY_MAX;
+use super::request::canonical;
 use super::states::AttemptValues;
 use super::{Execution, Revision};
 use crate::definition::{Batcher, Flow, Map, Operand, OperandValue, QueryLanguage, State, Template};
@@ -347,7 +348,7 @@ impl Execution {
         map_context: Value,
     ) -> Result<(Value, usize), Failure> {
         let before = self.branches.get_mut(&id).and_then(|branch| branch.map.replace(map_context));
-        let describe = |(item, _): &(Value, usize)| item.to_string();
+        let describe = |(item, _): &(Value, usize)| canonical(item);
         let selected = self.evaluate_repeatably(id, AttemptValues::default(), Subject::Item, describe, |scope| {
             Ok((scope.template(selector, input, "ItemSelector")?, scope.work.bytes()))
         });

@@ -1,15 +1,16 @@
-//! Numbers the entries into states for their idempotency keys, from [`Revision::Fourth`] on.
+//! Gives each entry into a state its idempotency key.
 //!
-//! After a restore or a recovery, an execution runs again, and its parallel branches may advance in another order. The
-//! same work must then get the same key, and other work must not. So each branch counts its own states. The execution's
-//! own branch counts from 1, and any other from a hash of its place.
+//! After a restore or a recovery, an execution runs again. It may take another path or run a newer definition, and its
+//! branches may advance in another order. The same work must then get the same key, and other work must not. So from
+//! [`Revision::Fourth`] on, a key follows from a [`Place`]. Earlier revisions count all entries.
 
 use std::sync::Arc;
 
 use super::branch::{Branch, BranchId};
+use super::place::{Place, hash};
 use super::request::{Purpose, RequestKey, fnv1a, starts_workflow};
 use super::{Execution, Revision};
-use crate::definition::Resource;
+use crate::definition::{Resource, StateKind};
 use crate::random::Random;
 
 impl Execution {
@@ -17,9 +18,11 @@ impl Execution {
     #[doc(hidden)]
     #[must_use]
     pub fn key(&self, entry: u64) -> String {
-        let own = format!("{}/{}", self.identity.id, self.key_number(entry));
+        let label = self.places.get(&entry).map_or_else(|| entry.to_string(), Place::label);
+        // Bindings take all before the last slash for the id.
+        let own = format!("{}/{label}", self.identity.id);
         match self.request_keys.get(&entry) {
-            Some(RequestKey { renewals: renewals @ 1.., .. }) => format!("{own}/{}", renewals + 1),
+            Some(RequestKey { renewals: renewals @ 1.., .. }) => format!("{own}.r{}", renewals + 1),
             Some(RequestKey { inherited: Some(key), .. }) => key.clone(),
             _ => own,
         }
@@ -31,39 +34,48 @@ impl Execution {
         self.request_keys.entry(entry).or_default().inherited = Some(key);
     }
 
-    /// Returns the number in the idempotency key of a task with this [`entry`](super::TaskRequest::entry).
-    #[must_use]
-    pub fn key_number(&self, entry: u64) -> u64 {
-        self.key_numbers.get(&entry).copied().unwrap_or(entry)
+    /// Returns the number from which the tokens and the random values of an entry follow.
+    pub(super) fn key_number(&self, entry: u64) -> u64 {
+        self.places.get(&entry).map_or(entry, Place::number)
     }
 
-    /// Numbers `entry`, with which a branch is about to enter its next state.
-    pub(super) fn number_entry(&mut self, id: BranchId, entry: u64) {
+    /// Finds the place of `entry`, with which a branch is about to enter its next state.
+    pub(super) fn place_entry(&mut self, id: BranchId, entry: u64) {
         let Some(branch) = self.branches.get(&id).filter(|_| self.revision >= Revision::Fourth) else { return };
-        let previous = branch.entry;
-        let last_number = if previous == 0 { self.origin(branch) } else { self.key_number(previous) };
+        let mut previous = self.places.remove(&branch.entry).unwrap_or_else(|| Place::start(self.origin(branch)));
+        let place = previous.advance(Arc::clone(&branch.state_name), self.namesakes(branch));
 
-        if !self.compensable_tasks.contains_key(&previous) {
-            self.key_numbers.remove(&previous);
+        self.places.insert(entry, place);
+        if self.compensable_tasks.contains_key(&branch.entry) {
+            self.places.insert(branch.entry, previous);
         }
-        self.key_numbers.insert(entry, last_number + 1);
     }
 
-    /// Returns the number from which a new branch counts. It has 63 bits, so that counting never overflows.
+    /// Returns the origin of a new branch. The branches of a `Parallel` state share one, so their order doesn't count.
     fn origin(&self, branch: &Branch) -> u64 {
         let Some((parent, index)) = branch.parent else { return 0 };
         let (entry, attempt) = self.entry_and_attempt(parent);
+        let is_item = self.branches.get(&parent).is_some_and(|parent| matches!(parent.state().kind, StateKind::Map(_)));
+        let item = if is_item { index as u64 } else { 0 };
 
         // A redrive resets the count of attempts, and each retry of a `Parallel` or `Map` state is new work.
         let redrives = if attempt > 1 { self.redrives() } else { 0 };
-        hash(&[self.key_number(entry), attempt, redrives, index as u64]) >> 1
+        hash(&[self.key_number(entry), attempt, redrives, item])
     }
 
-    /// Drops the numbers of the branches that have ended.
-    pub(super) fn forget_key_numbers(&mut self) {
+    /// Counts the earlier branches of the same `Parallel` state that have a state named as the next one of `branch`.
+    fn namesakes(&self, branch: &Branch) -> u64 {
+        let Some((parent, index)) = branch.parent else { return 0 };
+        let Some(state) = self.branches.get(&parent).map(Branch::state) else { return 0 };
+        let StateKind::Parallel { branches: flows } = &state.kind else { return 0 };
+        flows.iter().take(index).filter(|flow| flow.states.contains_key(&branch.state_name)).count() as u64
+    }
+
+    /// Drops the places of the branches that have ended.
+    pub(super) fn forget_places(&mut self) {
         let open = self.open_entries();
         let is_needed = |entry: &u64| open.contains(entry) || self.compensable_tasks.contains_key(entry);
-        self.key_numbers.retain(|entry, _| is_needed(entry));
+        self.places.retain(|entry, _| is_needed(entry));
         self.request_keys.retain(|entry, _| is_needed(entry));
         self.environments.retain_claims(is_needed);
     }
@@ -100,8 +112,4 @@ impl Execution {
     fn redrives(&self) -> u64 {
         self.identity.redrive_count.unwrap_or(0)
     }
-}
-
-fn hash(words: &[u64]) -> u64 {
-    words.iter().fold(0, |hash, word| Random::new([hash, *word]).next())
 }

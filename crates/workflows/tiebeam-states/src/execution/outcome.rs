@@ -5,6 +5,7 @@ use std::sync::Arc;
 use super::branch::{BranchId, Pending, Purpose};
 use super::environment::Subject;
 use super::map_run::RunStatus;
+use super::request::canonical;
 use super::states::{AttemptValues, Templates};
 use super::{Execution, Outcome};
 use crate::definition::{Catcher, QueryLanguage, Retrier, Source, State, StateKind, Template};
@@ -41,7 +42,9 @@ impl Execution {
         let Some(branch) = self.branches.get(&id) else { return Ok(()) };
         let state = branch.state();
 
-        let describe = |(output, assigned): &(Value, Fields)| format!("{output}/{}", Value::from(assigned.clone()));
+        let describe = |(output, assigned): &(Value, Fields)| {
+            format!("{}/{}", canonical(output), canonical(&assigned.clone().into()))
+        };
         let (output, assigned) =
             self.evaluate_repeatably(id, values, Subject::Input, describe, |scope| match state.language {
                 QueryLanguage::Jsonata => {

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use super::branch::{Branch, BranchId};
-use super::request::{Purpose, Sequence, fnv1a, has_idempotency_key};
+use super::request::{Purpose, Sequence, canonical, fnv1a, has_idempotency_key};
 use super::{Execution, Revision, TaskRequest};
 use crate::definition::{Resource, State};
 use crate::failure::Failure;
@@ -88,9 +88,11 @@ impl TaskRequest {
         own.split_once('.').map_or(own, |(name, _)| name)
     }
 
-    /// Returns a hash of the input without the token, by which another execution can recognise the same request.
+    /// Returns a hash of the resource and of the input without the token, by which another execution can recognise the
+    /// same request.
     #[must_use]
-    pub fn input_hash(&self) -> u64 {
-        fnv1a(&self.input.to_string().replace(&*self.token, ""))
+    pub fn work_hash(&self) -> u64 {
+        let input = canonical(&self.input).replace(&*self.token, "");
+        fnv1a(&format!("{}/{input}", self.resource.name()))
     }
 }

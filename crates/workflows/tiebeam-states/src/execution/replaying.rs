@@ -7,7 +7,7 @@ use tiebeam_expressions::work::Work;
 use super::Execution;
 use super::branch::{Branch, BranchId};
 use super::environment::{CONTEXT_FIELDS, Environment, Recorded, Subject};
-use super::request::{fnv1a, has_idempotency_key};
+use super::request::{canonical, fnv1a, has_idempotency_key};
 use super::states::AttemptValues;
 use crate::definition::StateKind;
 use crate::evaluation::ExpressionScope;
@@ -128,12 +128,18 @@ impl Execution {
 fn site(branch: &Branch, subject: Subject, result: &str) -> u64 {
     // Writing to a string can't fail.
     let mut text = format!("{}/{result}", branch.state_name);
+    if let StateKind::Task(task) = &branch.state().kind
+        && subject == Subject::Request
+    {
+        let _ = write!(text, "/{}", task.resource.name());
+    }
     if subject != Subject::Request {
         let item = branch.map.as_ref().and_then(|map| map.get("Item")?.get("Value"));
-        let _ = write!(text, "/{}/{}", Value::from(branch.variables.clone()), item.cloned().unwrap_or_default());
+        let variables = canonical(&Value::from(branch.variables.clone()));
+        let _ = write!(text, "/{variables}/{}", item.map(canonical).unwrap_or_default());
     }
     if subject == Subject::Input {
-        let _ = write!(text, "/{}", branch.input);
+        let _ = write!(text, "/{}", canonical(&branch.input));
     }
     fnv1a(&text)
 }

@@ -35,7 +35,8 @@ pub enum Revision {
     /// - A number that is too long for a 64-bit integer and for a double keeps its digits.
     /// - All attempts of a task or a compensation get the same token, random values and time in their parameters.
     /// - A callback gets a new key and a new token after its service has reported a failure.
-    /// - Each branch numbers the keys of its own tasks, and a child without a `Name` is named after that number.
+    /// - A key follows from the state's name and its occurrence in its branch, and so does the name of a child that has
+    ///   no `Name`.
     #[default]
     Fourth,
 }

@@ -8,6 +8,7 @@ use tiebeam_units::timestamp;
 use super::branch::{Branch, BranchId, ChildExecution, Pending, Purpose};
 use super::environment::Subject;
 use super::map_run::{iteration_arn, iteration_name};
+use super::request::canonical;
 use super::test_state::DEFAULT_STATE_NAME;
 use super::{Execution, Revision, TimerId};
 use crate::definition::{QueryLanguage, State, StateKind, Template, Wait};
@@ -75,7 +76,7 @@ impl Execution {
             return self.end_full(id);
         }
 
-        self.number_entry(id, self.entries + 1);
+        self.place_entry(id, self.entries + 1);
         let Some(branch) = self.branches.get_mut(&id) else { return };
         let state = branch.state();
         self.entries += 1;
@@ -206,7 +207,7 @@ impl Execution {
     ) -> Result<Value, Failure> {
         let values = AttemptValues { token, ..AttemptValues::default() };
         let subject = if matches!(state.kind, StateKind::Task(_)) { Subject::Request } else { Subject::Input };
-        self.evaluate_repeatably(id, values, subject, Value::to_string, |scope| {
+        self.evaluate_repeatably(id, values, subject, canonical, |scope| {
             let selected = scope.select(&state.input_path, scope.input)?;
             match (&state.parameters, state.language) {
                 (Some(parameters), QueryLanguage::JsonPath) => scope.template(parameters, &selected, "Parameters"),

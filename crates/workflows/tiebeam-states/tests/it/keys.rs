@@ -20,8 +20,8 @@ enum Course {
     Repeated,
 }
 
-/// Returns the key number and the token of each task of two branches and of the state after them, by state.
-fn run(revision: Revision, course: Course) -> BTreeMap<String, (u64, Arc<str>)> {
+/// Returns the key without the id, and the token of each task of two branches and of the state after them, by state.
+fn run(revision: Revision, course: Course) -> BTreeMap<String, (String, Arc<str>)> {
     let branch = |first: &str, second: &str| {
         json!({ "StartAt": first, "States": {
             first: { "Type": "Task", "Resource": "prepare", "Next": second },
@@ -45,8 +45,8 @@ fn run(revision: Revision, course: Course) -> BTreeMap<String, (u64, Arc<str>)> 
         while execution.step() {}
         for output in execution.take_outputs() {
             if let Output::StartTask(request) = output {
-                let number = execution.key_number(request.entry);
-                tasks.insert(request.state.to_string(), (number, Arc::clone(&request.token)));
+                let key = own_key(&execution, &request);
+                tasks.insert(request.state.to_string(), (key, Arc::clone(&request.token)));
                 open.push_back(*request);
             }
         }
@@ -61,26 +61,105 @@ fn run(revision: Revision, course: Course) -> BTreeMap<String, (u64, Arc<str>)> 
     }
 }
 
-fn key_numbers(revision: Revision, course: Course) -> Vec<u64> {
-    run(revision, course).into_values().map(|(number, _)| number).collect()
+fn own_key(execution: &Execution, request: &TaskRequest) -> String {
+    execution.key(request.entry).strip_prefix(&format!("{}/", identity(false).id)).unwrap().to_owned()
 }
 
-/// Services store keys, so the numbers are golden.
+fn keys(revision: Revision, course: Course) -> Vec<String> {
+    run(revision, course).into_values().map(|(key, _)| key).collect()
+}
+
+/// Services store keys, so they are golden.
 #[test]
 fn keys_of_parallel_tasks_do_not_depend_on_their_order() {
-    let numbers = key_numbers(Revision::Fourth, Course::Original);
+    let original = keys(Revision::Fourth, Course::Original);
     assert_eq!(
-        numbers,
-        [7_796_879_487_985_769_098, 7_796_879_487_985_769_099, 6_686_182_976_942_825_418, 6_686_182_976_942_825_419, 2]
+        original,
+        ["A1.1.9b987f7aaf6e63f7", "A2.1.3746ed7007f5095b", "B1.1.759bc70ace230e84", "B2.1.97a62cb08f9d069b", "Last.1"]
     );
-    assert_eq!(BTreeSet::from_iter(&numbers).len(), numbers.len());
-    assert_eq!(key_numbers(Revision::Fourth, Course::Repeated), numbers);
+    assert_eq!(keys(Revision::Fourth, Course::Repeated), original);
 }
 
 #[test]
 fn third_revision_keeps_the_keys_that_it_has_sent() {
-    assert_eq!(key_numbers(Revision::Third, Course::Original), [2, 4, 3, 5, 6]);
-    assert_eq!(key_numbers(Revision::Third, Course::Repeated), [2, 5, 3, 4, 6]);
+    assert_eq!(keys(Revision::Third, Course::Original), ["2", "4", "3", "5", "6"]);
+    assert_eq!(keys(Revision::Third, Course::Repeated), ["2", "5", "3", "4", "6"]);
+}
+
+/// Returns the keys of the first ten tasks of a definition. Each task follows a checkpoint.
+fn keys_of(definition: &serde_json::Value) -> Vec<String> {
+    let machine = Arc::new(StateMachine::new(&Value::parse(&definition.to_string()).unwrap()).unwrap());
+    let mut execution = Execution::new(Arc::clone(&machine), identity(false));
+    execution.receive(1, Event::Started { input: Value::parse("[0,0]").unwrap() });
+
+    let mut open = VecDeque::new();
+    let mut keys = Vec::new();
+    while keys.len() < 10 {
+        while execution.step() {}
+        let task = |output| if let Output::StartTask(request) = output { Some(request) } else { None };
+        open.extend(execution.take_outputs().into_iter().filter_map(task));
+        let Some(request) = open.pop_front() else { break };
+
+        let checkpoint = execution.checkpoint(&[]);
+        execution = Execution::new(Arc::clone(&machine), identity(false)).restore(&checkpoint).unwrap().0;
+        keys.push(own_key(&execution, &request));
+        execution.receive(1, Event::TaskSucceeded { task: request.id, output: Value::Null });
+    }
+    keys
+}
+
+/// Returns a definition whose tasks follow each other.
+fn tasks(names: &[&str]) -> serde_json::Value {
+    let mut flow = json!({ "StartAt": names[0], "States": {} });
+    for (index, name) in names.iter().enumerate() {
+        flow["States"][name] = match names.get(index + 1) {
+            Some(next) => json!({ "Type": "Task", "Resource": "work", "Next": next }),
+            None => json!({ "Type": "Task", "Resource": "work", "End": true }),
+        };
+    }
+    flow
+}
+
+fn parallel(branches: &[serde_json::Value]) -> serde_json::Value {
+    json!({ "StartAt": "All", "States": { "All": { "Type": "Parallel", "Branches": branches, "End": true } } })
+}
+
+#[test]
+fn key_names_its_state_and_counts_only_that() {
+    assert_eq!(keys_of(&tasks(&["Charge", "Ship"])), ["Charge.1", "Ship.1"]);
+    assert_eq!(keys_of(&tasks(&["Check", "Charge", "Refund"])), ["Check.1", "Charge.1", "Refund.1"]);
+
+    let mut endless = tasks(&["Poll", "Save", "Unreached"]);
+    endless["States"]["Save"]["Next"] = json!("Poll");
+    endless["States"]["Save"]["Catch"] = json!([{ "ErrorEquals": ["States.ALL"], "Next": "Unreached" }]);
+    assert_eq!(keys_of(&endless)[..4], ["Poll.1", "Save.1", "Poll.2", "Save.2"]);
+}
+
+#[test]
+fn new_branch_or_state_changes_no_key_of_a_parallel_state() {
+    let before = keys_of(&parallel(&[tasks(&["Charge"])]));
+    let after = keys_of(&parallel(&[tasks(&["Mail"]), tasks(&["Check", "Charge"])]));
+    assert_eq!(after[2..], before);
+}
+
+#[test]
+fn items_and_states_of_one_name_have_keys_of_their_own() {
+    let map = json!({ "StartAt": "Each", "States": {
+        "Each": { "Type": "Map", "ItemProcessor": tasks(&["Charge"]), "End": true },
+    }});
+    assert_eq!(BTreeSet::from_iter(keys_of(&parallel(&[map.clone(), map]))).len(), 4);
+}
+
+#[test]
+fn any_name_gives_a_short_key_that_fits_into_a_header() {
+    let long = ["x".repeat(79), "x".repeat(80)];
+    let keys = keys_of(&tasks(&["ab", "a b", "a/b", "a.b", "größe", "発送", "返金", &long[0], &long[1]]));
+
+    assert_eq!(BTreeSet::from_iter(&keys).len(), 9);
+    for key in keys {
+        let is_plain = key.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte));
+        assert!(is_plain && key.len() < 64, "{key}");
+    }
 }
 
 #[test]
@@ -114,7 +193,7 @@ fn token_of_callback(revision: Revision, seed: u64, now_ms: i64) -> Arc<str> {
 #[test]
 fn child_of_a_callback_has_the_same_name_in_each_course_and_a_secret_token() {
     let original = token_of_callback(Revision::Fourth, 1, 1);
-    assert_eq!(original.rsplit('/').next(), Some("53346a76-f812-4dea-9101-6b1680ea83f4.4c8ba0f0dbc489227289c689"));
+    assert_eq!(original.rsplit('/').next(), Some("7aa4f032-91c2-4c13-818d-8b68d40a8a3c.4d918302905ba3bb9e77040d"));
     assert_eq!(token_of_callback(Revision::Fourth, 1, 60_000), original);
 
     let started_again = token_of_callback(Revision::Fourth, 2, 60_000);

@@ -171,7 +171,7 @@ fn ended_request_is_followed_by_one_with_another_key_and_token() {
 
     attempts.restore();
     attempts.end_pause();
-    assert_eq!(attempts.execution.key(entry), format!("{first_key}/2"));
+    assert_eq!(attempts.execution.key(entry), format!("{first_key}.r2"));
     assert_ne!(attempts.requests[1].token, attempts.requests[0].token);
     assert_ne!(attempts.requests[1].input.get("id"), attempts.requests[0].input.get("id"));
 }
@@ -202,7 +202,7 @@ fn checkpoint_ends_with_the_seed_and_the_golden_token_of_a_pause() {
     let mut attempts = Attempts::start(Revision::Fourth, retried(CALLBACK), "");
     attempts.fail();
     let token = Arc::clone(&attempts.requests[0].token);
-    assert_eq!(token.rsplit('/').next(), Some("775331fa-3b38-4cc0-aedd-8791cb3b9522"));
+    assert_eq!(token.rsplit('/').next(), Some("42d977b0-d2df-4e76-b116-15064f1277f3"));
 
     // The seed, one branch with one attempt, its token, that it wasn't delivered, and no open tasks.
     let golden = [&[1, 2, 1, 1, 1, 2, 3, 112][..], token.as_bytes(), &[0, 0]].concat();

@@ -59,7 +59,8 @@ impl Workflows {
         self.for_page(filter, limit, apply).await
     }
 
-    /// As [`Workflows::bulk`], for [`Workflows::replace`] with its default ids and inputs.
+    /// As [`Workflows::bulk`], for [`Workflows::replace`] with its default ids and inputs. It refuses the instances
+    /// that were [forked](Workflows::fork) after their failure.
     ///
     /// # Errors
     /// As [`Workflows::bulk`].
@@ -70,7 +71,11 @@ impl Workflows {
         limit: u32,
     ) -> Result<BulkOutcome, WorkflowsError> {
         let replacement = &Replacement { keys, ..Replacement::default() };
-        self.for_page(filter, limit, |id| async move { self.replace(&id, replacement).await.map(drop) }).await
+        let replace = |id: String| async move {
+            self.check_not_forked(&id).await?;
+            self.replace(&id, replacement).await.map(drop)
+        };
+        self.for_page(filter, limit, replace).await
     }
 
     async fn for_page<F: Future<Output = Result<(), OperateError>>>(

@@ -47,7 +47,7 @@ impl Workflows {
             }
             match self.resolve(id, &reason).await {
                 Err(OperateError::Status { status, .. }) if status.is_finished() => Ok(()),
-                Err(OperateError::Status { .. }) => self.cancel(id, &reason).await,
+                Err(OperateError::Status { .. }) => self.cancel_itself(id, &reason).await,
                 resolved => resolved,
             }
         })

@@ -6,19 +6,22 @@ use tiebeam_states::definition::search_attributes;
 use tiebeam_wire::ClusterVersion;
 
 use super::deploy::{unexpected_reply, with_attributes};
-use super::{Started, Workflows, WorkflowsError, partition_of};
+use super::{OperateError, Started, Workflows, WorkflowsError, partition_of};
 use crate::command::{Command, Fork, Refusal, Reply, StartInstance};
 use crate::compaction::{self, is_compacted};
 use crate::event::{Event, RecordedEvent, effective, redrives};
 use crate::history::{self, HistoryError};
 use crate::inheritance::INHERITANCE;
 use crate::operation::Operation;
-use crate::query::InstanceDetails;
+use crate::query::{InstanceDetails, Status};
 use crate::search::Attributes;
 
 /// The attribute of a replacement, and of a fork with a new input, that names the first instance. By it, a replacement
 /// tells its own repetition from an id that is taken.
 pub(super) const REPLACES_ATTRIBUTE: &str = "tiebeam.new-input-for";
+
+/// The attribute of a failed or stuck instance that names its newest fork.
+const FORKED_AS_ATTRIBUTE: &str = "tiebeam.forked-as";
 
 /// Describes why an instance was not started from the history of another one, or why the outcome is unknown.
 #[derive(Debug, thiserror::Error)]
@@ -78,6 +81,9 @@ pub enum ForkError {
     /// The instance has a replacement already, which has this id.
     #[error("workflow {0:?} has replaced it already; hint: replace that one")]
     Replaced(String),
+    /// The instance has a fork of this id, whose work a replacement would repeat.
+    #[error("its fork {0:?} may have done its work; hint: resolve it, or replace it by its id")]
+    Forked(String),
     /// A replacement can't take over the idempotency keys of the first instance, for this reason.
     #[error("its idempotency keys can't be taken over, because {0}; hint: retry it, or ask for new keys")]
     KeysUnknown(&'static str),
@@ -111,7 +117,8 @@ impl ForkError {
 impl Workflows {
     /// Starts `new_id` with the history of instance `id` before `event`, which counts from 1 as [`Workflows::history`]
     /// does. Tasks and steps before the event aren't repeated. Later ones run again, with idempotency keys of their
-    /// own. The first instance doesn't change.
+    /// own. The first instance keeps its status and its history. If it is failed or stuck, it gets `new_id` in its
+    /// attribute `tiebeam.forked-as`, and [`Workflows::bulk_replace`] leaves it out.
     ///
     /// `input` replaces the input of the first instance; then `event` must be 1, and the new instance has `id` in its
     /// attribute `tiebeam.new-input-for`.
@@ -150,8 +157,32 @@ impl Workflows {
             if has_new_input && self.cluster_version(partition_of(new_id)).await? >= ClusterVersion::V3 {
                 attributes.insert(REPLACES_ATTRIBUTE.to_owned(), id.to_owned());
             }
-            self.start_fork(id, Fork { start, events: kept }, attributes, Vec::new()).await
+            let started = self.start_fork(id, Fork { start, events: kept }, attributes, Vec::new()).await?;
+
+            if matches!(details.view.status, Status::Failed | Status::Stuck) && self.has_version_5(id).await? {
+                self.name_fork(id, new_id).await?;
+            }
+            Ok(started)
         })
+    }
+
+    async fn name_fork(&self, id: &str, new_id: &str) -> Result<(), WorkflowsError> {
+        match self.set_attributes(id, [(FORKED_AS_ATTRIBUTE.to_owned(), new_id.to_owned())].into()).await {
+            Ok(()) => tracing::debug!(instance = id, fork = new_id, "instance is marked as forked"),
+            Err(OperateError::Workflows(error)) => return Err(error),
+            Err(error) => tracing::warn!(instance = id, fork = new_id, %error, "instance can't be marked as forked"),
+        }
+        Ok(())
+    }
+
+    /// Refuses to replace an instance whose work a fork may have done under other keys.
+    pub(super) async fn check_not_forked(&self, id: &str) -> Result<(), OperateError> {
+        match self.attributes(id).await?.and_then(|mut attributes| attributes.remove(FORKED_AS_ATTRIBUTE)) {
+            Some(fork) => {
+                Err(OperateError::NotReplaced { id: id.to_owned(), reason: Box::new(ForkError::Forked(fork)) })
+            }
+            None => Ok(()),
+        }
     }
 
     /// Starts an instance that derives from `id`, and sends it `signals` in the same commit.

@@ -71,7 +71,7 @@ pub enum OperateError {
         reason: Box<ForkError>,
     },
     /// The instance can't run again, because another one has taken over its work.
-    #[error("workflow {id:?} was replaced by {by:?}, so it can't run again; hint: retry or replace that one")]
+    #[error("workflow {id:?} was replaced by {by:?}, so it can't run again; hint: retry, replace or cancel that one")]
     Replaced {
         /// Which instance.
         id: String,
@@ -133,8 +133,17 @@ impl Workflows {
     /// doesn't reach a step that has to be compensated. A retry then continues with the compensations.
     ///
     /// # Errors
-    /// [`OperateError`]
+    /// [`OperateError`]; [`OperateError::Replaced`] names the instance that has taken over the work.
     pub async fn cancel(&self, id: &str, reason: &str) -> Result<(), OperateError> {
+        let cancelled = self.cancel_itself(id, reason).await;
+        if matches!(cancelled, Err(OperateError::Status { .. })) {
+            self.check_not_replaced(id).await?;
+        }
+        cancelled
+    }
+
+    /// As [`Workflows::cancel`], but a replaced instance is refused like any finished one.
+    pub(crate) async fn cancel_itself(&self, id: &str, reason: &str) -> Result<(), OperateError> {
         match self.cancel_unless_stuck(id, reason).await {
             Err(OperateError::Status { status: Status::Stuck, .. }) => {}
             sent => return sent,

@@ -21,6 +21,9 @@ use crate::signal::UnreadSignal;
 /// The attribute of a replaced instance that names its replacement.
 pub(crate) const REPLACED_BY_ATTRIBUTE: &str = "tiebeam.replaced-by";
 
+/// The attribute of a replacement that names the instance whose keys it has inherited.
+const KEYS_OF_ATTRIBUTE: &str = "tiebeam.keys-of";
+
 /// The operation of [`Workflows::replace`] in errors.
 const REPLACED: &str = "replaced";
 
@@ -162,6 +165,9 @@ impl Workflows {
             self.name_replacement(id, &new_id).await?;
             attributes.insert(REPLACES_ATTRIBUTE.to_owned(), id.clone());
         }
+        if successor.keys == ReplacementKeys::Inherited && self.has_version_5(id).await? {
+            attributes.insert(KEYS_OF_ATTRIBUTE.to_owned(), id.clone());
+        }
 
         tracing::debug!(instance = id, by = new_id, version, keys = ?successor.keys, "instance is replaced");
         let signals = self.signals_to_pass_on(id, &fork.start).await?;
@@ -300,6 +306,20 @@ impl Workflows {
             id = replacement;
         }
         Ok(id)
+    }
+
+    /// Returns the first of the finished instances whose keys `id` has inherited, or else `id`.
+    pub(super) async fn first_with_same_keys(&self, id: &str) -> Result<String, WorkflowsError> {
+        let mut first = id.to_owned();
+        while let Some(old) = self.attributes(&first).await?.and_then(|mut found| found.remove(KEYS_OF_ATTRIBUTE)) {
+            // Its id may have been used again, and a stuck instance takes signals until it is resolved.
+            let is_finished = self.details(&old).await?.is_some_and(|details| details.view.status.is_finished());
+            if old == id || !is_finished || self.replacement_of(&old).await?.as_ref() != Some(&first) {
+                break;
+            }
+            first = old;
+        }
+        Ok(first)
     }
 
     /// Refuses to let an instance run again beside its replacement.

@@ -14,7 +14,7 @@ use crate::signal::UnreadSignal;
 impl Workflows {
     /// As [`Workflows::signal`], but all signals of this name with the same `idempotency_key` count once. A repetition
     /// succeeds for as long as the instance is kept, even after its end. An instance that continues as new keeps a key
-    /// for at least 24 hours.
+    /// for at least 24 hours. A replacement that inherits keys also knows those of the old instance's signals.
     ///
     /// Before cluster version 4, only an unfinished instance recognises a repetition, and only among its last 64
     /// messages.
@@ -55,7 +55,8 @@ impl Workflows {
         payload: Bytes,
         key: Option<&str>,
     ) -> Result<(), OperateError> {
-        let mut id = id.to_owned();
+        let may_be_known = key.is_some() && self.has_version_5(id).await?;
+        let mut id = if may_be_known { self.first_with_same_keys(id).await? } else { id.to_owned() };
         loop {
             let sent = self.send_signal_to(&id, name, payload.clone(), key).await;
             if !matches!(sent, Err(OperateError::Status { .. })) {

@@ -132,5 +132,5 @@ impl ExecutionState {
 /// Returns what identifies the work of a task, or `None` if it is a compensation or moves a file of a map.
 pub(crate) fn request_id(request: &TaskRequest) -> Option<RequestId> {
     let is_inherited = !request.is_compensation && !is_file_task(&request.resource);
-    is_inherited.then(|| RequestId { name: request.state.to_string(), hash: request.input_hash() })
+    is_inherited.then(|| RequestId { name: request.state.to_string(), hash: request.work_hash() })
 }

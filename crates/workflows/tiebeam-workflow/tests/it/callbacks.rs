@@ -117,7 +117,7 @@ async fn replacement_repeats_the_key_and_the_token_and_gets_the_report() {
     shop.workflows().report_task(&token, TaskReport::Alive).await.unwrap();
     shop.succeed(&token, "7").await;
     shop.expect("o-r2", Status::Compensated).await;
-    assert_eq!(shop.service.effects(), [r#"undo "o/1""#]);
+    assert_eq!(shop.service.effects(), [r#"undo "o/Ask.1""#]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -202,4 +202,19 @@ async fn instance_that_starts_again_after_a_restore_sends_the_same_request() {
     }
     new.succeed(&jobs.tokens(&new).await[0], "7").await;
     new.expect("o", Status::Completed).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn operator_reports_a_callback_that_was_answered_after_the_backup() {
+    let (old, jobs, token) = start(&[("Ask", ask_briefly()), ("Ship", call("ship"))]).await;
+    let new = Shop::open().await;
+    jobs.serve(&new);
+    restore(&old, &new).await;
+    new.expect("o", Status::Failed).await;
+
+    new.workflows().retry("o").await.unwrap();
+    assert_eq!(jobs.tokens(&new).await, std::slice::from_ref(&token));
+    new.succeed(&token, "7").await;
+    new.expect("o", Status::Completed).await;
+    assert_eq!(new.service.effects(), ["ship 7"]);
 }

@@ -9,8 +9,8 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use serde_json::{Value, json};
 use tiebeam_workflow::{
-    AttemptError, ChildWorkflow, OperateError, Replacement, Retention, RetentionRules, RetentionSource, Status,
-    StepCall, TaskError, WorkflowError,
+    AttemptError, ChildWorkflow, InstanceFilter, OperateError, Replacement, ReplacementKeys, Retention, RetentionRules,
+    RetentionSource, Status, StepCall, TaskError, WorkflowError,
 };
 
 use crate::shop::{Shop, call, child, each, named_child, pack, pause};
@@ -208,7 +208,7 @@ async fn compensation_of_a_replacement_names_the_inherited_key() {
     charge["Compensate"] = json!({ "Resource": "durable:shop/refund", "Parameters": { "Input.$": "$.Key" } });
     shop.deploy("order", &[("Rest", pause(1)), ("Charge", charge), ("Check", fail())]).await;
     replace_to(&shop, "o", None, Status::Compensated).await;
-    assert_eq!(shop.service.effects(), ["charge 1", r#"refund "o/1""#]);
+    assert_eq!(shop.service.effects(), ["charge 1", r#"refund "o/Charge.1""#]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -264,15 +264,82 @@ async fn replaced_code_gets_its_signals_and_times_again() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn replaced_instance_is_neither_retried_nor_redriven() {
+async fn replaced_instance_is_not_retried_redriven_or_cancelled() {
     let shop = Shop::open().await;
     shop.deploy("order", &[("Check", fail())]).await;
     shop.run_to_failure("o", "order", json!(1)).await;
     replace_to(&shop, "o", None, Status::Failed).await;
 
-    let refusal = r#"workflow "o" was replaced by "o-r2", so it can't run again; hint: retry or replace that one"#;
+    let refusal =
+        r#"workflow "o" was replaced by "o-r2", so it can't run again; hint: retry, replace or cancel that one"#;
     assert_eq!(shop.workflows().retry("o").await.unwrap_err().to_string(), refusal);
     assert_eq!(shop.workflows().redrive("o", "again").await.unwrap_err().to_string(), refusal);
+    assert_eq!(shop.workflows().cancel("o", "").await.unwrap_err().to_string(), refusal);
+}
+
+#[tokio::test(start_paused = true)]
+async fn order_of_fields_is_not_part_of_a_request_but_the_resource_is() {
+    let shop = Shop::open().await;
+    let deploy = async |fields: &str, action: &str| {
+        let source = format!(
+            r#"{{"StartAt":"Charge","States":{{
+            "Charge":{{"Type":"Task","Resource":"durable:shop/charge","ResultPath":null,"Next":"Pay",
+                "Parameters":{{"Input":1,"id.$":"States.UUID()","rows":[{{{fields}}}]}}}},
+            "Pay":{{"Type":"Task","Resource":"durable:shop/{action}","Next":"Stop"}},
+            "Stop":{{"Type":"Fail"}}}}}}"#
+        );
+        shop.workflows().deploy("order", &source).await.unwrap();
+    };
+    deploy(r#""a":1,"b":2"#, "quote").await;
+    shop.run_to_failure("o", "order", json!(2)).await;
+
+    deploy(r#""b":2,"a":1"#, "pay").await;
+    replace_to(&shop, "o", None, Status::Failed).await;
+    assert_eq!(shop.service.effects(), ["charge 1", "pay 2", "quote 2"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn bulk_replacement_leaves_out_a_forked_instance() {
+    let shop = Shop::open().await;
+    shop.deploy("order", &[("Ship", call("ship"))]).await;
+    shop.service.refuse(&["ship 1", "ship 2"]);
+    shop.run_to_failure("a", "order", json!(1)).await;
+    shop.run_to_failure("b", "order", json!(2)).await;
+    shop.service.refuse(&[]);
+    shop.workflows().fork("a", 1, "copy", None).await.unwrap();
+    shop.expect("copy", Status::Completed).await;
+
+    let filter = InstanceFilter { dead_letters: true, ..InstanceFilter::default() };
+    let outcome = shop.workflows().bulk_replace(&filter, ReplacementKeys::Inherited, 10).await.unwrap();
+    let refusal = outcome.refused[0].1.to_string();
+    assert!(refusal.starts_with(r#"workflow "a" can't be replaced: its fork "copy""#), "{refusal}");
+    shop.expect("b-r2", Status::Completed).await;
+    assert_eq!(shop.service.effects(), ["ship 1", "ship 2"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn replacement_knows_the_keys_of_old_signals_unless_its_keys_are_new() {
+    let shop = Shop::open().await;
+    shop.deploy("order", &[("First", signal("pay")), ("Check", fail())]).await;
+    for id in ["same", "new"] {
+        shop.workflows().start_deployed(id, "order", None, "0").await.unwrap();
+        shop.workflows().signal_once(id, "pay", "1", "first").await.unwrap();
+        shop.expect(id, Status::Failed).await;
+    }
+    replace_to(&shop, "same", None, Status::Failed).await;
+
+    shop.deploy("order", &[("First", signal("pay")), ("Second", signal("pay"))]).await;
+    replace(&shop, "same-r2", None).await.unwrap();
+    let mut with_new_keys = Replacement::default();
+    with_new_keys.keys = ReplacementKeys::New;
+    shop.workflows().replace("new", &with_new_keys).await.unwrap();
+
+    for id in ["same-r3", "new-r2"] {
+        shop.workflows().signal_once(id, "pay", "1", "first").await.unwrap();
+        shop.workflows().signal_once(id, "pay", "2", "second").await.unwrap();
+        shop.expect(id, Status::Completed).await;
+        assert_eq!(shop.workflows().status(id).await.unwrap().unwrap().result, "2", "{id}");
+    }
 }
 
 #[tokio::test(start_paused = true)]

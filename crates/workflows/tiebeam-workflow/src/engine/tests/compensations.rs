@@ -56,22 +56,22 @@ fn done(shop: &Shop) -> String {
 
 #[tokio::test(start_paused = true)]
 async fn failed_definition_undoes_its_tasks_in_reverse_order() {
-    let (log, shop, _engine) = order(&[("i/4", "NoBox")]).await;
+    let (log, shop, _engine) = order(&[("i/Ship.1", "NoBox")]).await;
     log.until(|p| p.counts().running == 0).await;
     assert_eq!(log.result("i"), "Compensated NoBox: no");
-    assert_eq!(done(&shop), "i/1 ok, i/2 ok, i/4 failed, i/2/undo ok, i/1/undo ok");
+    assert_eq!(done(&shop), "i/Hold.1 ok, i/Pay.1 ok, i/Ship.1 failed, i/Pay.1/undo ok, i/Hold.1/undo ok");
     assert_eq!(log.read(Partition::counts).compensations, 2);
 }
 
 /// The payment may have succeeded although its response was lost. The hold was certainly refused.
 #[tokio::test(start_paused = true)]
 async fn task_of_unknown_outcome_is_undone_and_a_refused_one_is_not() {
-    let (log, shop, _engine) = order(&[("i/2", "States.Http.Socket")]).await;
+    let (log, shop, _engine) = order(&[("i/Pay.1", "States.Http.Socket")]).await;
     log.until(|p| p.counts().running == 0).await;
-    assert_eq!(done(&shop), "i/1 ok, i/2 failed, i/2/undo ok, i/1/undo ok");
-    let (log, shop, _engine) = order(&[("i/1", "SoldOut")]).await;
+    assert_eq!(done(&shop), "i/Hold.1 ok, i/Pay.1 failed, i/Pay.1/undo ok, i/Hold.1/undo ok");
+    let (log, shop, _engine) = order(&[("i/Hold.1", "SoldOut")]).await;
     log.until(|p| p.counts().running == 0).await;
-    assert_eq!((log.result("i").as_str(), done(&shop).as_str()), ("Failed SoldOut: no", "i/1 failed"));
+    assert_eq!((log.result("i").as_str(), done(&shop).as_str()), ("Failed SoldOut: no", "i/Hold.1 failed"));
 }
 
 #[tokio::test(start_paused = true)]
@@ -88,19 +88,24 @@ async fn cancelled_definition_is_undone_though_its_node_dies() {
     let _second = engine(&other, registry, Config::default()).await;
     log.until(|p| p.counts().running == 0).await;
     assert_eq!(log.result("i"), "Compensated cancelled: no longer needed");
-    assert_eq!(done(&shop), "i/1 ok, i/2 ok, i/2/undo ok, i/1/undo ok");
+    assert_eq!(done(&shop), "i/Hold.1 ok, i/Pay.1 ok, i/Pay.1/undo ok, i/Hold.1/undo ok");
 }
 
 /// Fails if a failed compensation isn't reported, or if the one before it runs again.
 #[tokio::test(start_paused = true)]
 async fn permanently_failed_compensation_of_a_definition_is_stuck_until_retried() {
-    let (log, shop, _engine) = order(&[("i/4", "NoBox"), ("i/1/undo", "Busy"), ("i/1/undo", "Gone")]).await;
+    let (log, shop, _engine) =
+        order(&[("i/Ship.1", "NoBox"), ("i/Hold.1/undo", "Busy"), ("i/Hold.1/undo", "Gone")]).await;
     log.until(|p| p.counts().stuck == 1).await;
     assert_eq!(log.result("i"), "Stuck compensation of Hold failed: Gone: no");
     log.apply(&Command::Retry { id: "i".to_owned(), at_ms: 1 }.encode());
     log.until(|p| p.counts().running + p.counts().stuck == 0).await;
     assert_eq!(log.result("i"), "Compensated NoBox: no");
-    assert!(done(&shop).ends_with("i/2/undo ok, i/1/undo failed, i/1/undo failed, i/1/undo ok"), "{}", done(&shop));
+    assert!(
+        done(&shop).ends_with("i/Pay.1/undo ok, i/Hold.1/undo failed, i/Hold.1/undo failed, i/Hold.1/undo ok"),
+        "{}",
+        done(&shop)
+    );
 }
 
 #[tokio::test(start_paused = true)]

@@ -74,7 +74,7 @@ async fn tasks_run_in_order_and_their_outcomes_are_recorded() {
     assert_eq!(result, r#"Completed {"n":1,"a":{"did":"A"},"b":{"did":"B"}}"#);
     assert_eq!(log.records().len(), 3);
     let called: Vec<_> = endpoint.0.lock().unwrap().clone().into_iter().collect();
-    assert_eq!(called, [("A i/1".to_owned(), 1), ("B i/2".to_owned(), 1)]);
+    assert_eq!(called, [("A i/A.1".to_owned(), 1), ("B i/B.1".to_owned(), 1)]);
 }
 
 /// All attempts have one key, so that an endpoint can recognise them.
@@ -84,7 +84,7 @@ async fn failed_task_is_retried_by_its_retry_policy() {
         "Retry":[{"ErrorEquals":["Busy"],"IntervalSeconds":10,"MaxAttempts":5}]}}}"#;
     let (log, endpoint, result) = outcome(source, r#""busy""#).await;
     assert_eq!(result, r#"Completed {"did":"A"}"#);
-    assert_eq!(endpoint.0.lock().unwrap().clone().into_iter().collect::<Vec<_>>(), [("A i/1".to_owned(), 3)]);
+    assert_eq!(endpoint.0.lock().unwrap().clone().into_iter().collect::<Vec<_>>(), [("A i/A.1".to_owned(), 3)]);
     assert_eq!(log.read(Partition::counts).attempts, 3);
 }
 
@@ -153,7 +153,7 @@ async fn task_without_an_outcome_is_done_again_by_the_next_leader() {
     let _second = engine(&other, tasks(&endpoint), Config::default()).await;
     log.until(|p| p.counts().completed == 1).await;
     assert_eq!(log.result("i"), r#"Completed {"did":"A"}"#);
-    assert_eq!(endpoint.0.lock().unwrap().clone().into_iter().collect::<Vec<_>>(), [("A i/1".to_owned(), 2)]);
+    assert_eq!(endpoint.0.lock().unwrap().clone().into_iter().collect::<Vec<_>>(), [("A i/A.1".to_owned(), 2)]);
     assert_eq!(log.read(Partition::counts).reexecutions, 1);
 }
 
@@ -215,7 +215,7 @@ async fn failed_instance_is_retried_from_the_task_that_failed() {
     log.apply(&Command::Retry { id: "i".to_owned(), at_ms: 1 }.encode());
     log.until(|p| p.counts().failed == 1).await;
     let called: Vec<_> = endpoint.0.lock().unwrap().clone().into_iter().collect();
-    assert_eq!(called, [("A i/1".to_owned(), 1), ("B i/2".to_owned(), 2)]);
+    assert_eq!(called, [("A i/A.1".to_owned(), 1), ("B i/B.1".to_owned(), 2)]);
 }
 
 struct KeepNone;

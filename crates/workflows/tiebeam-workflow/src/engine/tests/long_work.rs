@@ -55,7 +55,7 @@ async fn execution_that_is_cancelled_twice_in_a_loop_is_compensated() {
     log.cancel("i");
     log.until(|p| p.counts().running == 0).await;
     assert_eq!(log.result("i"), "Compensated cancelled: no longer needed");
-    assert_eq!(endpoint.0.lock().unwrap().keys().collect::<Vec<_>>(), ["A i/1", "A i/1/undo"]);
+    assert_eq!(endpoint.0.lock().unwrap().keys().collect::<Vec<_>>(), ["A i/A.1", "A i/A.1/undo"]);
 }
 
 /// Each round takes long enough that the limit of events is minutes away.

@@ -132,7 +132,7 @@ async fn task_ends_with_the_report_and_not_with_the_call_that_hands_out_its_toke
     report(&log, &awaited.token, TaskReport::Failed { error: "No".to_owned(), cause: "sold out".to_owned() });
     log.until(|p| p.counts().running == 0).await;
     assert_eq!(log.result("i"), "Failed No: sold out");
-    assert_eq!(endpoint.0.lock().unwrap().clone().into_iter().collect::<Vec<_>>(), [("Ask i/1".to_owned(), 1)]);
+    assert_eq!(endpoint.0.lock().unwrap().clone().into_iter().collect::<Vec<_>>(), [("Ask i/Ask.1".to_owned(), 1)]);
 }
 
 const RETRIED_CALL: &str = r#"{"StartAt":"Ask","States":{"Ask":{"Type":"Task","TimeoutSeconds":10,"End":true,
@@ -168,7 +168,8 @@ async fn report_with_the_first_token_ends_a_callback_in_its_pause_and_in_its_nex
 
             log.until(|p| p.counts().running == 0).await;
             assert_eq!(log.result("i"), "Completed 7");
-            assert_eq!(endpoint.0.lock().unwrap()["Ask i/1"] as usize, requests);
+            let key = if version == ClusterVersion::V4 { "Ask i/1" } else { "Ask i/Ask.1" };
+            assert_eq!(endpoint.0.lock().unwrap()[key] as usize, requests);
         }
     }
 }
