@@ -427,11 +427,13 @@ pub use tiebeam_macros::actor;
 ///   mutable only reads, and writes nothing to the log.
 /// - `#[call(http)]` also lets HTTP, the command line, routes and the tasks of workflows call it.
 /// - `#[fold] fn name(&mut self, event: Event)` makes the state follow from events. The other methods then take `&self`.
-/// - `fn migrate(version: u32, state: serde_json::Value) -> Result<Self, E>` reads the states of lower versions.
+/// - `fn migrate(version: u32, state: serde_json::Value) -> Result<Self, E>` reads the states of lower versions. Add
+///   `serde_json` to your dependencies for it.
 ///
 /// # Generated items
 ///
-/// - `AccountRef`, which [`Actors::get`](durable::Actors::get) returns, has a method for each call.
+/// - `AccountRef`, which [`Actors::get`](durable::Actors::get) returns, has a method for each call. For a `String` it
+///   takes any text, so write `pay("bob", 5)` without `.into()`.
 /// - `AccountSender`, which [`Tx::actor`](durable::Tx::actor) and [`Tx::timer`](durable::Tx::timer) return, has one for
 ///   each call that may change something.
 /// - `Account::APP` is the [`Application`] that runs the actors.
@@ -680,6 +682,22 @@ pub use tiebeam_actor::Ctx;
 ///
 /// fn main() -> std::process::ExitCode {
 ///     Node::builder().app(Shop).dir("data").run()
+/// }
+/// ```
+///
+/// A consumer or a queue's worker stops when you drop it. In `start`, give it to a task that lasts as long as the node:
+///
+/// ```
+/// # #[cfg(feature = "durable")]
+/// async fn start_billing(node: tiebeam::Handle) -> Result<(), tiebeam::AppError> {
+///     let billing = node.topics().consume("orders", "billing", async |_order| Ok(())).await?;
+///     let stopping = node.tasks().stopping();
+///     let until_stopped = async move {
+///         stopping.await;
+///         billing.stop().await;
+///     };
+///     node.tasks().spawn("billing", until_stopped).await?;
+///     Ok(())
 /// }
 /// ```
 ///

@@ -92,6 +92,12 @@
 //! }
 //! ```
 //!
+//! A step is retried after any error. If a refusal is final, say so with [`Permanent`] or [`AttemptError::permanent`].
+//! Then the step fails at once, and its compensation doesn't run.
+//!
+//! To test a workflow that calls durable actors, make its context [`DurableActors`](crate::durable::DurableActors)
+//! instead of `Handle`. Both a node and [`DurableTestKit`](crate::durable::DurableTestKit) can supply that.
+//!
 //! The [guide] also shows how to change the code while instances run. A workflow can also be a [definition] in the
 //! Amazon States Language, which [`Workflows::deploy`] stores in the cluster.
 //!

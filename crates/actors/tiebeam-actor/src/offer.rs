@@ -28,8 +28,8 @@ use crate::{
 /// A node starts only the actors that it [offered](crate::System::offer).
 ///
 /// ```
-/// # mod tiebeam { pub use {tiebeam_actor as actor, tiebeam_actor::*, tiebeam_wire::NodeId}; }
-/// use tiebeam::actor::{Offer, SpawnError};
+/// # mod tiebeam { pub use {tiebeam_actor as actors, tiebeam_actor::*, tiebeam_wire::NodeId}; }
+/// use tiebeam::actors::{Offer, SpawnError};
 /// use tiebeam::{Actor, Ctx, ExitReason, NodeId, System};
 ///
 /// struct Cart(u32);

@@ -279,6 +279,7 @@ mod tests {
         let fold = "#[fold] fn apply(&mut self, event: E) {}";
         for (options, methods, expected) in [
             ("", "#[call] async fn a(&mut self) {}", "can't be async"),
+            ("", "#[call] fn a(&self) -> tiebeam::Result<u8> {}", "write `Result<T, String>`"),
             ("", "#[call] fn a(self) {}", "takes `&mut self` or `&self`"),
             ("", "#[call] fn a(&self, text: &str) {}", "can't borrow"),
             ("", "#[call] fn a(&self, (a, b): (u8, u8)) {}", "needs a name"),

@@ -130,6 +130,8 @@ impl NodeBuilder {
     /// It returns once the node listens and its data is open, and with [`join`](Self::join) once both nodes are
     /// connected. Applications start in the background, and are retried if they fail.
     ///
+    /// It installs no logger; call [`telemetry::install`](crate::telemetry::install) first to see the node's log.
+    ///
     /// The first start of a configured node waits up to 30 s for a seed, and so does a core with damaged data for the
     /// other cores.
     ///

@@ -6,7 +6,6 @@
 //!
 //! ```no_run
 //! # mod tiebeam { pub use tiebeam_kv_client as kv; }
-//! use futures::FutureExt;
 //! use serde::{Deserialize, Serialize};
 //! use tiebeam::kv::{Kv, table::{Row, TableError}};
 //!
@@ -20,7 +19,7 @@
 //! }
 //!
 //! async fn move_one(kv: &Kv) -> Result<(), TableError> {
-//!     kv.transaction(|rows| async move {
+//!     kv.transaction(|rows| Box::pin(async move {
 //!         let accounts = (rows.read::<Account>("a").await?, rows.read::<Account>("b").await?);
 //!         if let (Some(mut from), Some(mut to)) = accounts {
 //!             from.cents -= 1;
@@ -29,7 +28,7 @@
 //!             rows.write(&to).await?;
 //!         }
 //!         Ok(())
-//!     }.boxed()).await?;
+//!     })).await?;
 //!     for account in kv.table::<Account>().find("city", "Ulm").await? {
 //!         println!("{}: {}", account.id, account.cents);
 //!     }

@@ -155,9 +155,12 @@ impl Topics {
     /// While the breaker is open, the member handles no records. After [`BreakerConfig::open`] it
     /// tries single records as probes.
     ///
-    /// An outage makes no dead letters, however long it lasts: errors and timeouts use up a record's attempts only
-    /// while other records succeed. So a record that fails alone waits, with the later ones of its key. A panic always
-    /// uses up an attempt. The breaker ignores a [`PermanentError`], and failures of dead letters that are sent again.
+    /// Errors and timeouts use up a record's attempts only while other records succeed. So a record that fails alone
+    /// waits, with the later ones of its key. Once a minute the member tries a few of those, and if one succeeds, the
+    /// records before it become dead letters. An outage thus makes none, unless it ends during such a trial.
+    ///
+    /// A panic always uses up an attempt. The breaker ignores a [`PermanentError`], and failures of dead letters that
+    /// are sent again.
     #[must_use]
     pub fn with_breaker(&self, config: BreakerConfig) -> Self {
         Self { breaker: Some(config), ..self.clone() }
@@ -167,6 +170,9 @@ impl Topics {
     ///
     /// Members of one group share the topic's partitions; each group gets every record. A record counts as handled when
     /// `handler` returns `Ok`. After an error, a panic or a timeout it is tried again, as [`ConsumeOptions`] says.
+    ///
+    /// A handler that captures something clones it for each call, as in `move |record| bill(bank.clone(), record)`. If
+    /// its function has another error type, write `async |record| Ok(bill(record).await?)`.
     ///
     /// ```no_run
     /// # async fn example(topics: tiebeam_topics::Topics) -> Result<(), Box<dyn std::error::Error>> {

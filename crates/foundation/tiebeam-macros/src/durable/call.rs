@@ -26,6 +26,21 @@ pub(super) fn variables() -> [Ident; 3] {
     ["tx", "method", "arguments"].map(|name| Ident::new(name, Span::mixed_site()))
 }
 
+/// Refuses `tiebeam::Result`, for which the compiler would advise deriving `Serialize` for `tiebeam::Error`.
+fn check_error_type(output: &Type) -> Result<()> {
+    let Type::Path(named) = output else { return Ok(()) };
+    let segments = &named.path.segments;
+    let has_own_error = segments.last().is_some_and(
+        |last| matches!(&last.arguments, syn::PathArguments::AngleBracketed(types) if types.args.len() > 1),
+    );
+
+    if segments.iter().map(|segment| &segment.ident).eq(["tiebeam", "Result"]) && !has_own_error {
+        let message = "the error of a durable call is stored as JSON; write `Result<T, String>` or an enum of your own";
+        return Err(Error::new_spanned(output, message));
+    }
+    Ok(())
+}
+
 impl Call {
     pub(super) fn read(marker: &Attribute, function: &ImplItemFn, owner: &Type) -> Result<Self> {
         let signature = &function.sig;
@@ -67,6 +82,8 @@ impl Call {
             ReturnType::Type(_, ty) => resolve_self(ty, owner),
         };
         check_sendable("a reply", &output)?;
+        check_error_type(&output)?;
+
         let attributes_named =
             |name| function.attrs.iter().filter(|attribute| attribute.path().is_ident(name)).cloned().collect();
         Ok(Self {

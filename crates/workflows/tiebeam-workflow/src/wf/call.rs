@@ -64,6 +64,7 @@ impl Wf {
     ///
     /// # Errors
     /// Within `work`, `?` takes any error, and the step is then retried; see [`AttemptError`] for errors that are final.
+    /// If `work` only calls a function with another error type, write `Ok(charge(order).await?)`.
     /// A step that has failed permanently or too often returns [`WorkflowError::Step`], the same on every replay.
     ///
     /// # Examples
@@ -120,6 +121,19 @@ impl<T: DeserializeOwned> TypedStep<'_, T> {
     /// attempt failed transiently or a node died during one. So it must be harmless if the step had no effect.
     /// Compensations run one after the other, in reverse order of their steps. Each is repeated until it succeeds,
     /// whatever its error, so their effects happen at least once, too.
+    ///
+    /// ```
+    /// # use tiebeam_workflow::{Wf, WorkflowError};
+    /// # async fn hold(flight: &str) -> std::io::Result<()> { Ok(()) }
+    /// # async fn release(flight: &str) -> std::io::Result<()> { Ok(()) }
+    /// # async fn order(wf: Wf, flight: String) -> Result<(), WorkflowError> {
+    /// let held = flight.clone();
+    /// wf.call_with("hold", &flight, async |_, flight| Ok(hold(flight).await?))
+    ///     .compensate(async move |_| Ok(release(&held).await?))
+    ///     .await?;
+    /// # Ok(())
+    /// # }
+    /// ```
     pub fn compensate<C, F>(self, undo: C) -> Self
     where
         C: FnOnce(Undo<T>) -> F + Clone + Send + Sync + 'static,

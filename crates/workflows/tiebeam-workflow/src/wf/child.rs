@@ -25,7 +25,8 @@ impl Wf {
     /// child's id is the step's key, `<instance>/<name>/<occurrence>`, so that the code finds the same child when it runs
     /// again. To run several children concurrently, use `futures::join!`.
     ///
-    /// If this workflow is cancelled, the child continues.
+    /// The child waits until some node has its code, so add it with `.app(CHILD)` too. If this workflow is cancelled,
+    /// the child continues.
     ///
     /// # Errors
     /// [`WorkflowError::Step`] if the child can't be started, failed, or was cancelled; the same on every replay. If
