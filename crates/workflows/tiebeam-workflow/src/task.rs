@@ -73,7 +73,7 @@ pub trait TaskRunner: Send + Sync + 'static {
 /// One attempt of a task.
 #[derive(Clone, Debug, PartialEq)]
 pub struct TaskCall {
-    /// The idempotency key, `<instance>/<number>`: the same for every attempt on every node, and another one when the
+    /// The idempotency key, such as `order-7/Charge.1`: the same for every attempt on every node, and another one when the
     /// execution comes to the state again. That of a compensation ends with `/undo`. A callback gets a new one, which
     /// ends with a count, after each failure that its service has reported.
     pub key: String,
