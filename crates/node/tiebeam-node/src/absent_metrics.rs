@@ -14,7 +14,7 @@ fn measure_topics(scrape: &mut Scrape) {
     let families = [
         ("tiebeam_topics_end_offset", "Offset of the next record, on leaders."),
         ("tiebeam_topics_duplicate_batches", "Batches received again and not stored again."),
-        ("tiebeam_topics_lag_records", "Records after the offset that the consumer has committed."),
+        ("tiebeam_topics_lag_records", "Records after the consumer's offset that it hasn't finished."),
         ("tiebeam_health_unread_records", "Records in the partitions in which the consumer has never committed."),
     ];
     let no_rows: [([&str; 0], u64); 0] = [];

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use serde_json::{Value, json};
 use tiebeam_api::BackupJobView;
-use tiebeam_api::route::RouteState;
+use tiebeam_api::route::RouteView;
 use tiebeam_testkit::{http_request, poll_until};
 
 use crate::cluster::Cluster;
@@ -157,7 +157,9 @@ fn two_routes_copy_one_record_as_two_items_and_a_workflow_gets_its_id_from_it() 
     // The same order again is done already, but nobody has handled the corrected one.
     let records = [r#"{"id":7}"#, r#"{"id": 7, "count": 2}"#, r#"{"id": 8}"#].map(|value| json!({ "value": value }));
     shop.post("orders/records", "b", &json!({ "records": records }));
-    shop.0.until_route("start", RouteState::Running, 0, 1);
+    let route =
+        || serde_json::from_str::<RouteView>(&shop.run(&["route", "show", "start", "--output", "json"])).unwrap();
+    poll_until(route, |route| route.lag == Some(0) && route.dead_letters == Some(1));
 }
 
 #[test]

@@ -47,7 +47,7 @@ impl Cluster {
     }
 
     /// Waits until a route has this state, lag and number of dead letters.
-    pub(crate) fn until_route(&self, name: &str, state: RouteState, lag: u64, dead_letters: u64) -> RouteView {
+    fn until_route(&self, name: &str, state: RouteState, lag: u64, dead_letters: u64) -> RouteView {
         let read = || {
             let printed = self.edge().tiebeam(&["route", "show", name, "--output", "json"]).1;
             serde_json::from_str::<RouteView>(&printed).map_err(|_| printed)

@@ -11,6 +11,7 @@ mod callbacks;
 mod checkpoint;
 mod children;
 mod compensation;
+mod entry_location;
 mod environment;
 mod event;
 mod failed_map;
@@ -18,7 +19,6 @@ mod files;
 mod keys;
 mod map_run;
 mod outcome;
-mod place;
 mod redrive;
 mod repetition;
 mod replaying;
@@ -37,6 +37,7 @@ pub use self::abandon::PlanError;
 use self::branch::{Branch, BranchId, Purpose};
 pub use self::callbacks::CallbackTarget;
 use self::compensation::{CompensableTask, Undoing};
+use self::entry_location::EntryLocation;
 pub use self::environment::Environment;
 use self::environment::Environments;
 pub use self::event::{Event, Outcome, Output, TaskId, TaskRequest, TimerId};
@@ -44,7 +45,6 @@ use self::map_run::MapRuns;
 pub use self::map_run::{
     IterationCount, IterationReport, MapRunReport, MapRunUpdate, RunState, RunStatus, iteration_arn, iteration_name,
 };
-use self::place::Place;
 use self::redrive::Redrive;
 use self::request::RequestKey;
 pub use self::revision::Revision;
@@ -95,7 +95,7 @@ pub struct Execution {
     /// How many states were entered.
     entries: u64,
     /// The place of each entry that may still need an idempotency key.
-    places: BTreeMap<u64, Place>,
+    places: BTreeMap<u64, EntryLocation>,
     /// The keys that don't follow from their place alone, by entry.
     request_keys: BTreeMap<u64, RequestKey>,
     environments: Environments,

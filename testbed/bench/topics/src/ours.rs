@@ -41,7 +41,12 @@ impl Tiebeam {
 
     /// Starts a node in this process that syncs nothing.
     pub(crate) async fn in_memory() -> anyhow::Result<Self> {
-        Ok(Self { local_node: Node::builder().in_memory().start().await?, replicas: 1, is_batching: true, _nodes: None })
+        Ok(Self {
+            local_node: Node::builder().in_memory().start().await?,
+            replicas: 1,
+            is_batching: true,
+            _nodes: None,
+        })
     }
 
     pub(crate) const fn disable_batching(&mut self) {

@@ -113,7 +113,8 @@ impl DurableCluster {
         let mut records = Vec::new();
         let mut cursor = topics.cursor(topic, Start::Beginning, None).await.unwrap();
         let end = topics.cursor(topic, Start::End, None).await.unwrap();
-        while cursor != end {
+        // A page may reach beyond `end` if records arrive meanwhile.
+        while end.0.iter().any(|(partition, end)| cursor.0[partition] < *end) {
             let page = topics.read(topic, &cursor, &ReadOptions::default()).await.unwrap();
             records.extend(page.records.into_iter().map(|(_, record)| record));
             cursor = page.next;

@@ -2,12 +2,12 @@
 //!
 //! After a restore or a recovery, an execution runs again. It may take another path or run a newer definition, and its
 //! branches may advance in another order. The same work must then get the same key, and other work must not. So from
-//! [`Revision::Fourth`] on, a key follows from a [`Place`]. Earlier revisions count all entries.
+//! [`Revision::Fourth`] on, a key follows from a [`EntryLocation`]. Earlier revisions count all entries.
 
 use std::sync::Arc;
 
 use super::branch::{Branch, BranchId};
-use super::place::{Place, hash};
+use super::entry_location::{EntryLocation, hash};
 use super::request::{Purpose, RequestKey, fnv1a, starts_workflow};
 use super::{Execution, Revision};
 use crate::definition::{Resource, StateKind};
@@ -18,7 +18,7 @@ impl Execution {
     #[doc(hidden)]
     #[must_use]
     pub fn key(&self, entry: u64) -> String {
-        let label = self.places.get(&entry).map_or_else(|| entry.to_string(), Place::label);
+        let label = self.places.get(&entry).map_or_else(|| entry.to_string(), EntryLocation::label);
         // Bindings take all before the last slash for the id.
         let own = format!("{}/{label}", self.identity.id);
         match self.request_keys.get(&entry) {
@@ -36,13 +36,14 @@ impl Execution {
 
     /// Returns the number from which the tokens and the random values of an entry follow.
     pub(super) fn key_number(&self, entry: u64) -> u64 {
-        self.places.get(&entry).map_or(entry, Place::number)
+        self.places.get(&entry).map_or(entry, EntryLocation::number)
     }
 
     /// Finds the place of `entry`, with which a branch is about to enter its next state.
     pub(super) fn place_entry(&mut self, id: BranchId, entry: u64) {
         let Some(branch) = self.branches.get(&id).filter(|_| self.revision >= Revision::Fourth) else { return };
-        let mut previous = self.places.remove(&branch.entry).unwrap_or_else(|| Place::start(self.origin(branch)));
+        let mut previous =
+            self.places.remove(&branch.entry).unwrap_or_else(|| EntryLocation::start(self.origin(branch)));
         let place = previous.advance(Arc::clone(&branch.state_name), self.namesakes(branch));
 
         self.places.insert(entry, place);

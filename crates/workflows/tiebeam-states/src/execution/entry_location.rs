@@ -12,7 +12,7 @@ const LABEL_CHARS_MAX: usize = 40;
 
 /// Identifies an entry into a state, whichever other states the execution has entered.
 #[derive(Debug, Default)]
-pub(super) struct Place {
+pub(super) struct EntryLocation {
     /// A hash of the attempt of the state that has started the branch, and of its item; 0 for the outermost branch.
     origin: u64,
     /// The number of earlier branches of the same `Parallel` state that have a state of this name.
@@ -24,9 +24,9 @@ pub(super) struct Place {
     occurrences: BTreeMap<u64, u64>,
 }
 
-encoded_struct!(Place: origin, namesakes, state, occurrence, occurrences);
+encoded_struct!(EntryLocation: origin, namesakes, state, occurrence, occurrences);
 
-impl Place {
+impl EntryLocation {
     /// Returns the place before the first state of a branch.
     pub(super) fn start(origin: u64) -> Self {
         Self { origin, ..Self::default() }
