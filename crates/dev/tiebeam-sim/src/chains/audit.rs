@@ -1,6 +1,6 @@
 //! Reads topics and events into the ledger, and describes what the cluster shows of a link.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use anyhow::{Error, ensure};
@@ -8,13 +8,14 @@ use serde::Deserialize;
 use tiebeam_admin_client::api::LossView;
 use tiebeam_admin_client::operations::{GetRoute, ListEvents};
 use tiebeam_topics::batch::Record;
+use tiebeam_topics::catalog::TopicError;
 use tiebeam_topics::partition::Extent;
 use tiebeam_topics::{Cursor, ReadOptions, Start};
 use tiebeam_workflow::{InstanceFilter, Status};
 use tiebeam_world::lock;
 
 use super::ledger::{Item, Location, Time};
-use super::link::{Link, LinkKind, Reader, topic_name};
+use super::link::{Link, LinkKind, Reader, link_name, topic_name};
 use super::operator::Operator;
 
 const TRIM_TIMEOUT: Duration = Duration::from_secs(5);
@@ -35,37 +36,72 @@ struct RoutedValue {
 impl Operator {
     /// Reads a whole topic, and tells the ledger where its items are.
     pub(super) async fn scan(self, topic: usize) -> anyhow::Result<Contents> {
-        let name = topic_name(topic);
-        self.topics().find_latest(&name).await?;
-        let mut cursor = self.topics().cursor(&name, Start::Beginning, None).await?;
+        let (records, end) = self.read_all(&topic_name(topic)).await?;
+        let refusals = match topic.checked_sub(1) {
+            Some(link) => self.first_refusals(link).await?,
+            None => BTreeMap::new(),
+        };
+
         let mut items = BTreeSet::new();
+        for (partition, record) in &records {
+            let item = self.client.item(record)?;
+            let location = Location { topic, partition: *partition, offset: record.offset.get() };
+            self.client.ledger().locate(self.client.now(), item, location);
+            self.confirm_copy(item, location, record, refusals.get(&item).copied());
+            items.insert(item);
+        }
+        Ok(Contents { items, end })
+    }
+
+    /// Returns the records of a topic with their partitions, and the position after them.
+    async fn read_all(&self, topic: &str) -> anyhow::Result<(Vec<(u32, Record)>, Cursor)> {
+        self.topics().find_latest(topic).await?;
+        let mut cursor = self.topics().cursor(topic, Start::Beginning, None).await?;
+        let mut records = Vec::new();
         loop {
-            let page = self.topics().read(&name, &cursor, &ReadOptions::default()).await?;
-            for (partition, record) in &page.records {
-                let item = self.client.item(record)?;
-                let location = Location { topic, partition: *partition, offset: record.offset.get() };
-                self.client.ledger().locate(self.client.now(), item, location);
-                self.confirm_copy(item, location, record);
-                items.insert(item);
-            }
+            let page = self.topics().read(topic, &cursor, &ReadOptions::default()).await?;
+            records.extend(page.records);
             if page.next == cursor {
-                return Ok(Contents { items, end: cursor });
+                return Ok((records, cursor));
             }
             cursor = page.next;
         }
     }
 
+    /// Returns when the route of a link has first made a dead letter of each item. Other links note that themselves.
+    async fn first_refusals(&self, link: usize) -> anyhow::Result<BTreeMap<Item, Time>> {
+        let topic = format!("route.{}.dead-letter", link_name(link));
+        if let Err(TopicError::NotFound(_)) = self.topics().find_latest(&topic).await {
+            return Ok(BTreeMap::new());
+        }
+
+        let (letters, _) = self.read_all(&topic).await?;
+        let mut refusals = BTreeMap::new();
+        for (_, letter) in &letters {
+            refusals.entry(self.client.item(letter)?).or_insert_with(|| self.time_of(letter));
+        }
+        Ok(refusals)
+    }
+
     /// Counts a record that a route has published at `location` as the confirmation of its original.
-    fn confirm_copy(&self, item: Item, location: Location, record: &Record) {
+    fn confirm_copy(&self, item: Item, location: Location, record: &Record, refused_at: Option<Time>) {
         let value = record.value.as_deref().unwrap_or_default();
         let Ok(RoutedValue { origin: (partition, offset) }) = serde_json::from_slice(value) else { return };
         if !lock(&self.client.shared.copies).insert((location, item)) {
             return;
         }
 
+        let original = Location { topic: location.topic - 1, partition, offset };
+        if let Some(refused_at) = refused_at {
+            lock(&self.client.shared.confirmations).refuse(refused_at, item, original);
+        }
+        self.client.confirm(self.time_of(record), item, original);
+    }
+
+    /// Returns the true time at which a record was published.
+    fn time_of(&self, record: &Record) -> Time {
         let age_ms = self.client.handle.cluster().clock().now_ms() - record.timestamp_ms;
-        let at = Time(self.client.now().0.saturating_add_signed(-age_ms * 1_000_000));
-        self.client.confirm(at, item, Location { topic: location.topic - 1, partition, offset });
+        Time(self.client.now().0.saturating_add_signed(-age_ms * 1_000_000))
     }
 
     /// Deletes the records of a link's source, once the ledger knows their offsets.

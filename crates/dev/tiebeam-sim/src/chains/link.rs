@@ -65,7 +65,7 @@ pub(super) struct Link {
 impl Link {
     /// Returns the name of its group, queue or route.
     pub(super) fn name(self) -> String {
-        format!("link-{}", self.index)
+        link_name(self.index)
     }
 
     pub(super) fn source(self) -> String {
@@ -110,4 +110,8 @@ impl Link {
 
 pub(super) fn topic_name(index: usize) -> String {
     format!("topic-{index}")
+}
+
+pub(super) fn link_name(index: usize) -> String {
+    format!("link-{index}")
 }

@@ -172,6 +172,12 @@ fn chain_keeps_the_keys_of_what_timers_and_messages_of_actors_publish() {
 }
 
 #[test]
+fn recreated_route_may_copy_a_record_again_that_was_a_dead_letter_before() {
+    // In this seed, both dead letters are redriven long after the route was recreated.
+    chain("--seed 72 --cores 3 --links route,group,transaction --steps alter:0,recreate-reader:0,isolate:1,expire");
+}
+
+#[test]
 fn many_nodes_are_measured() {
     let output = output_text(&sim(&["members", "--nodes", "3", "--rounds", "1", "--bad", "10"]));
     let row = output.lines().nth(1).unwrap_or_default();
