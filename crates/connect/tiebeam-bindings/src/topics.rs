@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use tiebeam_states::value::Value;
+use tiebeam_states::value::{Value, canonical_bytes};
 use tiebeam_topics::Topics;
 use tiebeam_topics::batch::Record;
 use tiebeam_topics::item::ItemId;
@@ -69,13 +69,10 @@ pub(crate) async fn publish(task: &BoundTask, topics: &Topics, topic: &str) -> R
     };
 
     // Each attempt publishes the same items. `MessageDeduplicationId` can't identify them, since SQS forgets it after
-    // five minutes, and so programs use it again. The content counts, because a workflow's id may be used again too.
+    // five minutes, and so programs use it again.
     if topics.has_item_ids().await.map_err(|error| failed(&error))? {
         for (index, (_, record)) in (0_u64..).zip(&mut records) {
-            let key = record.key.as_deref().unwrap_or_default();
-            let value = record.value.as_deref().unwrap_or_default();
-            let item = ItemId::derive("task", &[id.as_bytes(), &index.to_be_bytes(), key, value]);
-            item.attach(record);
+            item_of(id, index, record).attach(record);
         }
     }
 
@@ -89,6 +86,15 @@ pub(crate) async fn publish(task: &BoundTask, topics: &Topics, topic: &str) -> R
         published.map_err(|error| failed(&error))?;
     }
     Ok(result)
+}
+
+/// Returns the item of the message at `index` of the task with the key `id`.
+///
+/// The content counts, because a workflow's id may be used again. The order of its fields doesn't, as for the task's key.
+fn item_of(id: &str, index: u64, record: &Record) -> ItemId {
+    let key = record.key.as_deref().unwrap_or_default();
+    let value = canonical_bytes(record.value.as_deref().unwrap_or_default());
+    ItemId::derive("task", &[id.as_bytes(), &index.to_be_bytes(), key, &value])
 }
 
 fn json(value: &Value, id: &str) -> Record {
@@ -116,4 +122,16 @@ fn message(message: &Value, id: &str) -> Result<(Duration, Record), TaskError> {
 
     let seconds = first(&["DelaySeconds"]).map_or(Ok(0), |seconds| seconds.parse());
     Ok((Duration::from_secs(seconds.map_err(|_| binding_failed("DelaySeconds is no number of seconds"))?), record))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn item_follows_from_the_content_but_not_from_the_order_of_its_fields() {
+        let item = |body: &'static str| item_of("o/Send.1", 0, &Record::new(body));
+        assert_eq!(item(r#"{"a":1,"b":2}"#), item(r#"{"b":2,"a":1}"#));
+        assert_ne!(item(r#"{"a":1,"b":2}"#), item(r#"{"a":2,"b":1}"#));
+    }
 }

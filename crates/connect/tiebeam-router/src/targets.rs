@@ -10,6 +10,7 @@ use serde::de::IgnoredAny;
 use tiebeam_admin::Problem;
 use tiebeam_api::route::{RouteSpec, RouteTarget};
 use tiebeam_durable::{DurableActors, DurableError};
+use tiebeam_expressions::value::canonical_bytes;
 use tiebeam_gateway::{DeploymentCallError, Gateway};
 use tiebeam_http::{RestrictedClient, retry_after};
 use tiebeam_kv::settings::Settings;
@@ -239,8 +240,7 @@ impl Targets {
 
 /// Blanks and the order of fields don't count in JSON.
 fn is_same_input(one: &[u8], other: &[u8]) -> bool {
-    let parse = |input| serde_json::from_slice::<serde_json::Value>(input).ok();
-    one == other || parse(one).is_some_and(|one| Some(one) == parse(other))
+    one == other || canonical_bytes(one) == canonical_bytes(other)
 }
 
 /// Returns the record for a target topic, which gives it a new timestamp.
@@ -283,6 +283,13 @@ fn permanent(error: &dyn Error) -> SendError {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn inputs_that_differ_in_a_late_digit_are_not_the_same() {
+        let first = br#"{"id":1,"wei":25000000000000000001}"#;
+        assert!(is_same_input(first, br#"{"wei": 25000000000000000001, "id": 1}"#));
+        assert!(!is_same_input(first, br#"{"id":1,"wei":25000000000000000900}"#));
+    }
 
     /// Fails if an expired token or a moved endpoint would turn all records into dead letters.
     #[test]

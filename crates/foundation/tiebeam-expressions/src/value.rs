@@ -1,5 +1,6 @@
 //! JSON values whose copies are cheap and whose objects keep the order of their keys.
 
+mod canonical;
 mod long_number;
 mod size;
 
@@ -12,6 +13,7 @@ use serde::de::{self, Deserialize, DeserializeSeed, Deserializer, MapAccess, Seq
 use serde::ser::{Serialize, Serializer};
 use serde_json::Number;
 
+pub use self::canonical::{canonical, canonical_bytes};
 use self::long_number::{CutNumbers, LongNumber};
 #[doc(hidden)]
 pub use self::size::FIELD_BYTES;

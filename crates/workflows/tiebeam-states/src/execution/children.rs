@@ -8,7 +8,6 @@ use super::branch::{
 };
 use super::environment::Subject;
 use super::map_run::DISTRIBUTED_CONCURRENCY_MAX;
-use super::request::canonical;
 use super::states::AttemptValues;
 use super::{Execution, Revision};
 use crate::definition::{Batcher, Flow, Map, Operand, OperandValue, QueryLanguage, State, Template};
@@ -17,7 +16,7 @@ use crate::failure::Failure;
 use crate::history::HistoryKind;
 use crate::items::{self, Item};
 use crate::limits::{BRANCH_INPUT_BYTES_MAX, ITERATION_FREE_EVENTS, PAYLOAD_BYTES_MAX, WORK_BYTES_MAX};
-use crate::value::{FIELD_BYTES, Fields, Value};
+use crate::value::{FIELD_BYTES, Fields, Value, canonical};
 
 /// Maximum number of iterations at once if the definition sets no limit.
 const INLINE_CONCURRENCY_MAX: usize = 40;

@@ -5,14 +5,13 @@ use std::sync::Arc;
 use super::branch::{BranchId, Pending, Purpose};
 use super::environment::Subject;
 use super::map_run::RunStatus;
-use super::request::canonical;
 use super::states::{AttemptValues, Templates};
 use super::{Execution, Outcome};
 use crate::definition::{Catcher, QueryLanguage, Retrier, Source, State, StateKind, Template};
 use crate::failure::{Failure, names};
 use crate::history::HistoryKind;
 use crate::limits::{NESTING_MAX, PAYLOAD_BYTES_MAX, VARIABLES_BYTES_MAX};
-use crate::value::{Fields, Value};
+use crate::value::{Fields, Value, canonical};
 
 impl Execution {
     /// Completes a state. States that only pass their input on have no result.

@@ -6,12 +6,12 @@
 use std::sync::Arc;
 
 use super::branch::{Branch, BranchId};
-use super::request::{Purpose, Sequence, canonical, fnv1a, has_idempotency_key};
+use super::request::{Purpose, Sequence, fnv1a, has_idempotency_key};
 use super::{Execution, Revision, TaskRequest};
 use crate::definition::{Resource, State};
 use crate::failure::Failure;
 use crate::random::Random;
-use crate::value::Value;
+use crate::value::{Value, canonical};
 
 impl Execution {
     /// Returns the token and the input of an attempt of a branch's task.

@@ -7,13 +7,13 @@ use tiebeam_expressions::work::Work;
 use super::Execution;
 use super::branch::{Branch, BranchId};
 use super::environment::{CONTEXT_FIELDS, Environment, Recorded, Subject};
-use super::request::{canonical, fnv1a, has_idempotency_key};
+use super::request::{fnv1a, has_idempotency_key};
 use super::states::AttemptValues;
 use crate::definition::StateKind;
 use crate::evaluation::ExpressionScope;
 use crate::failure::Failure;
 use crate::random::Random;
-use crate::value::Value;
+use crate::value::{Value, canonical};
 
 impl Execution {
     /// Makes the expressions of a new execution compute the values that they had in the execution that it replaces.

@@ -1,10 +1,7 @@
 //! The facts from which the key, the token and the random values of a request follow.
 
-use std::collections::BTreeMap;
-
 use crate::definition::Resource;
 use crate::encoding::encoded_struct;
-use crate::value::Value;
 
 /// The facts besides its place on which the idempotency key of a task depends.
 #[derive(Debug, Default)]
@@ -41,21 +38,6 @@ pub(super) fn starts_workflow(resource: &Resource) -> bool {
 /// A worker gets no key, and each attempt to start a workflow may start one of its own, as in AWS Step Functions.
 pub(super) fn has_idempotency_key(resource: &Resource) -> bool {
     !matches!(resource, Resource::Activity(_)) && !starts_workflow(resource)
-}
-
-/// Returns JSON text that doesn't depend on the order of fields.
-pub(super) fn canonical(value: &Value) -> String {
-    sorted(value).to_string()
-}
-
-fn sorted(value: &Value) -> Value {
-    if let Some(items) = value.as_array() {
-        return items.iter().map(sorted).collect::<Vec<_>>().into();
-    }
-
-    let Some(fields) = value.as_object() else { return value.clone() };
-    let by_name: BTreeMap<_, _> = fields.iter().map(|(name, field)| (name.clone(), sorted(field))).collect();
-    Value::object(by_name)
 }
 
 /// Returns the 64-bit hash FNV-1a, which is the same in every release and on every machine.

@@ -8,14 +8,13 @@ use tiebeam_units::timestamp;
 use super::branch::{Branch, BranchId, ChildExecution, Pending, Purpose};
 use super::environment::Subject;
 use super::map_run::{iteration_arn, iteration_name};
-use super::request::canonical;
 use super::test_state::DEFAULT_STATE_NAME;
 use super::{Execution, Revision, TimerId};
 use crate::definition::{QueryLanguage, State, StateKind, Template, Wait};
 use crate::evaluation::{ExpressionScope, wait_seconds, wait_timestamp};
 use crate::failure::{Failure, names};
 use crate::history::HistoryKind;
-use crate::value::{Fields, Value};
+use crate::value::{Fields, Value, canonical};
 
 /// The values of an attempt that expressions can read besides the input of the state.
 #[derive(Clone, Copy, Default)]
