@@ -43,6 +43,14 @@ pub(crate) struct RequestId {
     pub(crate) hash: u64,
 }
 
+impl RequestId {
+    /// A wait for a signal sends no request, so only the signal's name counts. If the replacement waited for it again
+    /// because of another input, it would wait for ever: it ignores the signal's idempotency key.
+    pub(crate) fn of_signal(name: &str) -> Self {
+        Self { name: name.to_owned(), hash: 0 }
+    }
+}
+
 /// A task or a step of an earlier instance. The order of the fields is part of the format.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct EarlierTask {

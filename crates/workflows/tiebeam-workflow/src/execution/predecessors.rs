@@ -9,7 +9,7 @@ use tiebeam_states::execution::{TaskId, TaskRequest};
 use super::{ExecutionState, Mismatch};
 use crate::event::Event;
 use crate::inheritance::{INHERITANCE, Inheritance, RequestId};
-use crate::task::{START_EXECUTION_PREFIX, child_id, is_file_task};
+use crate::task::{START_EXECUTION_PREFIX, child_id, is_file_task, signal_name};
 
 /// The earlier work that an execution knows of.
 #[derive(Debug, Default)]
@@ -131,6 +131,13 @@ impl ExecutionState {
 
 /// Returns what identifies the work of a task, or `None` if it is a compensation or moves a file of a map.
 pub(crate) fn request_id(request: &TaskRequest) -> Option<RequestId> {
-    let is_inherited = !request.is_compensation && !is_file_task(&request.resource);
-    is_inherited.then(|| RequestId { name: request.state.to_string(), hash: request.work_hash() })
+    if request.is_compensation || is_file_task(&request.resource) {
+        return None;
+    }
+
+    let resource = request.resource.name();
+    if signal_name(resource).is_some() {
+        return Some(RequestId::of_signal(resource));
+    }
+    Some(RequestId { name: request.state.to_string(), hash: request.work_hash() })
 }

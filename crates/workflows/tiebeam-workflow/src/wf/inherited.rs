@@ -33,6 +33,10 @@ impl StepRequests {
 
     /// A step that doesn't name its input may use any part of the instance's.
     pub(crate) fn id(&self, step: &StepId, args: &[u8]) -> RequestId {
+        if step.name.starts_with(SIGNAL_PREFIX) {
+            return RequestId::of_signal(&step.name);
+        }
+
         let hash = if args.is_empty() { self.input_hash } else { hash(fingerprint::without_place(args)) };
         RequestId { name: step.name.clone(), hash }
     }

@@ -238,6 +238,19 @@ async fn replacement_gets_the_read_the_unread_and_the_later_signals() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn replacement_gets_a_read_signal_also_with_another_input_and_in_another_state() {
+    let shop = Shop::open().await;
+    shop.deploy("order", &[("Paid", signal("pay")), ("Check", fail())]).await;
+    shop.workflows().start_deployed("o", "order", None, "0").await.unwrap();
+    shop.workflows().signal_once("o", "pay", "7", "first").await.unwrap();
+    shop.expect("o", Status::Failed).await;
+
+    shop.deploy("order", &[("Payment", signal("pay")), ("Ship", call("ship"))]).await;
+    replace_to(&shop, "o", Some(json!(1)), Status::Completed).await;
+    assert_eq!(shop.service.effects(), ["ship 7"]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn replaced_code_gets_its_signals_and_times_again() {
     let seen = Arc::new(Mutex::new(BTreeMap::new()));
     let recorded = Arc::clone(&seen);
@@ -259,8 +272,10 @@ async fn replaced_code_gets_its_signals_and_times_again() {
 
     shop.kit.skip(HOUR).await;
     replace_to(&shop, "o", None, Status::Failed).await;
+    replace_to(&shop, "o-r2", Some(json!("corrected")), Status::Failed).await;
     let seen = seen.lock().unwrap();
     assert_eq!(seen["o-r2"], seen["o"]);
+    assert_eq!(seen["o-r3"].1, "1");
 }
 
 #[tokio::test(start_paused = true)]
