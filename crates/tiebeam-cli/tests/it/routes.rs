@@ -357,7 +357,7 @@ fn bad_records_of_the_only_key_become_dead_letters_when_a_later_one_succeeds() {
 
 #[test]
 #[expect(clippy::disallowed_methods, reason = "the webhook answers in real time")]
-fn bad_record_of_the_only_key_becomes_a_dead_letter_also_if_it_fails_slowly_behind_a_proxy() {
+fn bad_records_of_the_only_key_become_dead_letters_also_if_they_fail_slowly_behind_a_proxy() {
     let endpoint = Endpoint::start(|request, _| {
         if request.body != "bad" {
             return (200, String::new());
@@ -366,8 +366,8 @@ fn bad_record_of_the_only_key_becomes_a_dead_letter_also_if_it_fails_slowly_behi
         (502, String::new())
     });
     let cluster = cluster_with_hook(&endpoint);
-    cluster.publish("in", &[json!("bad"), json!(1)]);
-    cluster.until_route("hook", RouteState::Running, 0, 1);
+    cluster.publish("in", &[json!("bad"), json!("bad"), json!(1)]);
+    cluster.until_route("hook", RouteState::Running, 0, 2);
 }
 
 #[test]

@@ -156,8 +156,8 @@ impl Topics {
     /// tries single records as probes.
     ///
     /// Errors and timeouts use up a record's attempts only while other records succeed. So a record that fails alone
-    /// waits, with the later ones of its key. Once a minute the member tries a few of those, and if one succeeds, the
-    /// records before it become dead letters. An outage thus makes none, unless it ends during such a trial.
+    /// waits, with the later ones of its key. At most once a minute the member tries a few of those, and if one succeeds,
+    /// the records before it become dead letters. An outage thus makes none, unless it ends during such a trial.
     ///
     /// A panic always uses up an attempt. The breaker ignores a [`PermanentError`], and failures of dead letters that
     /// are sent again.

@@ -142,7 +142,7 @@ impl Context {
         let pause = self.parking_time(window, offset, &failed);
         if pause.is_some()
             && failed.cause == Cause::Unknown
-            && let Some(followers) = window.begin_trial(offset, tiebeam_world::now())
+            && let Some(followers) = window.begin_trial(offset, tiebeam_world::now(), failed.took)
         {
             tracing::debug!(topic = self.topic, group = self.group, %offset, "trying the records behind a waiting one");
             return Some(self.trial(offset, failed, followers));

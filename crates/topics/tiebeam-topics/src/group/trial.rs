@@ -3,10 +3,10 @@
 //! The records behind it are tried in order. If one succeeds, those before it become dead letters, so the target still
 //! takes the records of the key in order. If none does, all go on waiting.
 //!
-//! An outage that ends during a trial makes good records dead letters. So trials are short and rare.
+//! An outage that ends during a trial makes good records dead letters. So trials are rare, and the rarer the longer the
+//! waiting record takes to fail.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures::FutureExt;
 
@@ -15,9 +15,6 @@ use super::context::Context;
 use super::delivery::Delivery;
 use crate::Offset;
 use crate::batch::Record;
-
-/// The time from the beginning of the waiting record's last attempt after which a failure ends the trial.
-const DURATION_MAX: Duration = Duration::from_secs(1);
 
 /// The most records that fail in one trial, beside the waiting one.
 const FAILURES_MAX: usize = 3;
@@ -33,7 +30,6 @@ impl Context {
     async fn try_followers(&self, waiting: Failed, followers: Vec<Record>) -> Vec<Offset> {
         let Self { topic, group, .. } = self;
         let partition = waiting.delivery.partition;
-        let deadline = tiebeam_world::now() + DURATION_MAX.saturating_sub(waiting.took);
         let mut failed = vec![waiting];
         let mut done = Vec::new();
 
@@ -42,9 +38,9 @@ impl Context {
             let (offset, outcome) = self.handle(delivery.offset, topic.clone(), delivery, Vec::new(), None).await;
             match outcome {
                 Outcome::Failed(failure) => {
-                    let is_over = failure.is_outage() || tiebeam_world::now() >= deadline;
+                    let is_outage = failure.is_outage();
                     failed.push(failure);
-                    if is_over || failed.len() > FAILURES_MAX {
+                    if is_outage || failed.len() > FAILURES_MAX {
                         break;
                     }
                 }

@@ -32,7 +32,8 @@ const UNPARKED_PER_SUCCESS: usize = 2;
 /// The shortest pause before a retry for which records are deferred. Reading them twice costs more than a shorter one.
 const DEFERRING_PAUSE_MIN: Duration = Duration::from_secs(1);
 
-/// How long a record is parked before its first [trial](super::trial), and between two of them.
+/// How long a record is parked before its first [trial](super::trial), and between two of them. If its attempts take
+/// longer than a second, these times are for each second of an attempt.
 const TRIAL_DELAY: Duration = Duration::from_secs(25);
 const TRIAL_INTERVAL: Duration = Duration::from_secs(60);
 
@@ -98,8 +99,8 @@ struct Unfinished {
     isolated_failure: Option<FailureNumber>,
     /// How often it was parked.
     parks: u32,
-    /// When its next trial is due; `None` until it is parked.
-    trial_at: Option<Instant>,
+    /// When it was first parked or had its last trial, and how long the next one must wait. `None` until it is parked.
+    trial_wait: Option<(Instant, Duration)>,
 }
 
 /// The evidence that a record is the cause of its failures.
@@ -210,7 +211,7 @@ impl Window {
             first_failure: None,
             isolated_failure: None,
             parks: 0,
-            trial_at: None,
+            trial_wait: None,
         };
         self.unfinished.insert(offset, unfinished);
     }
@@ -325,7 +326,7 @@ impl Window {
         record.attempts -= 1;
         record.is_running = false;
         record.parks = record.parks.saturating_add(1);
-        record.trial_at.get_or_insert(now + TRIAL_DELAY);
+        record.trial_wait.get_or_insert((now, TRIAL_DELAY));
 
         self.blocking.insert(offset);
         self.parked.push_back(offset);
@@ -336,14 +337,18 @@ impl Window {
     }
 
     /// Returns the records to try behind the one at `offset`, if that is due for a trial in place of being parked.
-    pub(super) fn begin_trial(&mut self, offset: Offset, now: Instant) -> Option<Vec<Record>> {
-        let is_due = self.unfinished.get(&offset)?.trial_at? <= now;
+    /// Its last attempt has failed after the time `took`.
+    pub(super) fn begin_trial(&mut self, offset: Offset, now: Instant, took: Duration) -> Option<Vec<Record>> {
+        // A trial errs if an outage has ended during that attempt. The longer wait keeps this as rare as for quick failures.
+        let (since, wait) = self.unfinished.get(&offset)?.trial_wait?;
+        let is_due = now.since(since) >= wait.mul_f64(took.as_secs_f64().max(1.0));
+
         // A record that is ready can show as much, and its success costs no dead letter.
         if !is_due || !self.ready.is_empty() {
             return None;
         }
 
-        self.in_progress(offset).trial_at = Some(now + TRIAL_INTERVAL);
+        self.in_progress(offset).trial_wait = Some((now, TRIAL_INTERVAL));
         let followers: Vec<Record> = self.trial_followers(offset).into_iter().cloned().collect();
         (!followers.is_empty()).then_some(followers)
     }
@@ -583,19 +588,32 @@ mod tests {
         assert!(handled.into_iter().eq((0..behind).chain([behind + 1])));
     }
 
-    #[test]
-    fn trials_are_rare_and_get_records_of_the_key_although_it_is_deferred() {
+    /// Lets a record fail every five seconds, each time after `took`. Returns the seconds of its trials before `end`.
+    fn trials(took: Duration, end: u64) -> Vec<u64> {
         let records: Vec<_> = (0..2 * RECORDS_MAX as u64).map(|offset| record(offset, "a")).collect();
         let mut window = Window::new(at(0), Batching::Single);
         let mut trials = Vec::new();
-        for now in (0..100).step_by(5) {
+        for now in (0..end).step_by(5) {
             read(&mut window, &records);
             assert_eq!(next(&mut window, now), Some((0, 1)));
-            let followers = window.begin_trial(at(0), second(now));
-            trials.extend(followers.map(|followers| (now, followers[0].offset, followers.len())));
+            if let Some(followers) = window.begin_trial(at(0), second(now), took) {
+                assert_eq!((followers[0].offset, followers.len()), (at(1), TRIAL_RECORDS_MAX));
+                trials.push(now);
+            }
             window.park(at(0), second(now), RETRIES[0]);
         }
-        assert_eq!(trials, [(25, at(1), TRIAL_RECORDS_MAX), (85, at(1), TRIAL_RECORDS_MAX)]);
+        trials
+    }
+
+    #[test]
+    fn trials_are_rare_and_get_records_of_the_key_although_it_is_deferred() {
+        assert_eq!(trials(Duration::from_millis(10), 100), [25, 85]);
+    }
+
+    /// Fails if a target that hangs for some minutes would often cost a dead letter.
+    #[test]
+    fn trials_are_as_much_rarer_as_failures_are_slower() {
+        assert_eq!(trials(Duration::from_secs(30), 3_000), [750, 2_550]);
     }
 
     #[test]
