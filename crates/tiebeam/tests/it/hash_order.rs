@@ -45,6 +45,19 @@ async fn conditional(wf: Wf, wages: Wages) -> Result<(), WorkflowError> {
 }
 
 #[tiebeam::workflow]
+async fn matched(wf: Wf, wages: Wages) -> Result<(), WorkflowError> {
+    for (name, cents) in &wages {
+        match name.as_str() {
+            "boss" | "owner" => {}
+            _ => {
+                wf.call_with("pay", *cents, async |_, cents| Ok(cents)).await?;
+            }
+        }
+    }
+    Ok(())
+}
+
+#[tiebeam::workflow]
 async fn joined(wf: Wf, wages: Wages) -> Result<(), WorkflowError> {
     try_join_all(wages.values().map(|cents| wf.call_with("pay", *cents, async |_, cents| Ok(cents)))).await?;
     Ok(())
@@ -60,6 +73,15 @@ async fn looked_up(wf: Wf, wages: Wages) -> Result<(), WorkflowError> {
     }
     for (_, cents) in wages.iter().filter(|(name, _)| *name == "b") {
         wf.call("by key", async |_| Ok(*cents)).await?;
+    }
+    for (name, cents) in &wages {
+        match name.as_str() {
+            "x" | "y" => unreachable!("nobody has this name"),
+            "c" => {
+                wf.call("by pattern", async |_| Ok(*cents)).await?;
+            }
+            _ => {}
+        }
     }
     Ok(())
 }
@@ -184,13 +206,20 @@ async fn loops_whose_steps_do_not_depend_on_hash_order_are_accepted() {
 
 #[tokio::test]
 async fn node_stops_a_new_instance_before_its_first_step_and_runs_code_that_sorts() {
-    let builder =
-        Node::builder().app(UNSORTED).app(ADAPTED).app(COPIED).app(CONDITIONAL).app(JOINED).app(PAY).app(SORTED);
+    let builder = Node::builder()
+        .app(UNSORTED)
+        .app(ADAPTED)
+        .app(COPIED)
+        .app(CONDITIONAL)
+        .app(MATCHED)
+        .app(JOINED)
+        .app(PAY)
+        .app(SORTED);
     let node = builder.in_memory().start().await.unwrap();
     let handle = node.handle();
     let workflows = handle.workflows();
 
-    for workflow in &[UNSORTED, ADAPTED, COPIED, CONDITIONAL, JOINED] {
+    for workflow in &[UNSORTED, ADAPTED, COPIED, CONDITIONAL, MATCHED, JOINED] {
         let run = workflows.start(workflow, workflow.name(), &wages()).await.unwrap();
         let error = run.result().await.unwrap_err().to_string();
         assert!(error.contains("step pay runs for each entry of a HashMap"), "{error}");

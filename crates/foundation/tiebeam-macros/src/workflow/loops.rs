@@ -16,7 +16,7 @@ use quote::{ToTokens, format_ident};
 use syn::visit::Visit;
 use syn::{Block, Expr, ExprForLoop, FnArg, Ident, ItemFn, Local, Pat, PatIdent, Stmt, parse_quote};
 
-use self::lookups::{branches_by_key, ends_loop, filters_by_key, key_of, skips_other_keys};
+use self::lookups::{branches, branches_by_key, ends_loop, filters_by_key, key_of, skips_other_keys};
 use self::source::{collected, collection, entry_variables};
 use self::steps::{awaited_step, joined_futures, mapped_step};
 use self::variables::{Variables, bound_by, uses, variable};
@@ -217,21 +217,6 @@ fn inner_blocks(expression: &mut Expr) -> Vec<&mut Block> {
         Expr::Loop(repeated) => vec![&mut repeated.body],
         Expr::While(repeated) => vec![&mut repeated.body],
         other => branches(other),
-    }
-}
-
-fn branches(expression: &mut Expr) -> Vec<&mut Block> {
-    match expression {
-        Expr::Block(inner) => vec![&mut inner.block],
-        Expr::Match(choice) => choice.arms.iter_mut().flat_map(|arm| branches(&mut arm.body)).collect(),
-        Expr::If(choice) => {
-            let mut blocks = vec![&mut choice.then_branch];
-            if let Some((_, otherwise)) = &mut choice.else_branch {
-                blocks.extend(branches(otherwise));
-            }
-            blocks
-        }
-        _ => Vec::new(),
     }
 }
 

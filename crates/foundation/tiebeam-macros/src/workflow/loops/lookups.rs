@@ -1,6 +1,8 @@
 //! Recognises loops that look up a single entry. They have no order, however many entries the collection has.
 
-use syn::{BinOp, Block, Expr, Ident, Pat, Stmt};
+use std::iter::repeat_n;
+
+use syn::{BinOp, Block, Expr, ExprMatch, Ident, Pat, Stmt};
 
 use super::variables::variable;
 
@@ -26,12 +28,44 @@ pub(super) fn filters_by_key(iterated: &Expr) -> bool {
     filters_by_key(&call.receiver)
 }
 
+/// Returns the blocks of an `if` or a `match`, of which one runs.
+pub(super) fn branches(expression: &mut Expr) -> Vec<&mut Block> {
+    match expression {
+        Expr::Block(inner) => vec![&mut inner.block],
+        Expr::Match(choice) => choice.arms.iter_mut().flat_map(|arm| branches(&mut arm.body)).collect(),
+        Expr::If(choice) => {
+            let mut blocks = vec![&mut choice.then_branch];
+            if let Some((_, otherwise)) = &mut choice.else_branch {
+                blocks.extend(branches(otherwise));
+            }
+            blocks
+        }
+        _ => Vec::new(),
+    }
+}
+
 /// Returns whether only one key reaches the branch with this `index` of an `if` or a `match`.
 pub(super) fn branches_by_key(choice: &Expr, index: usize, key: Option<&Ident>) -> bool {
     match choice {
         Expr::If(choice) if index == 0 => holds_for_one_key(&choice.cond, key),
         Expr::If(choice) => choice.else_branch.as_ref().is_some_and(|(_, rest)| branches_by_key(rest, index - 1, key)),
-        Expr::Match(choice) => is_key(&choice.expr, key),
+        Expr::Match(choice) => is_key(&choice.expr, key) && pattern_of_branch(choice, index).is_some_and(is_one_value),
+        _ => false,
+    }
+}
+
+/// Returns the pattern of the arm that has the branch with this `index`. An arm can have any number of branches.
+fn pattern_of_branch(choice: &ExprMatch, index: usize) -> Option<&Pat> {
+    let mut patterns = choice.arms.iter().flat_map(|arm| repeat_n(&arm.pat, branches(&mut arm.body.clone()).len()));
+    patterns.nth(index)
+}
+
+fn is_one_value(pattern: &Pat) -> bool {
+    match pattern {
+        Pat::Lit(_) | Pat::Path(_) => true,
+        // A constant looks like a variable, which matches all keys, except for its case.
+        Pat::Ident(name) => name.ident.to_string().starts_with(char::is_uppercase),
+        Pat::Reference(reference) => is_one_value(&reference.pat),
         _ => false,
     }
 }
