@@ -116,7 +116,9 @@ pub use supervisor::{
 };
 #[doc(hidden)]
 pub use system::Incident;
-pub use system::{Crash, Load, ProcessInfo, ProcessTree, Rank, Supervised, System, SystemConfig};
+pub use system::{
+    Crash, Load, ProcessInfo, ProcessTree, Rank, Supervised, System, SystemConfig, kill_all, owner_of, set_owner,
+};
 pub use task::{Task, TaskSupervisor};
 pub use test_ctx::TestCtx;
 pub use trace::{Trace, TraceEvent, TraceKind, TraceLimits};

@@ -121,7 +121,17 @@ impl Starter {
         self.system.register(name.as_str(), pid).map_err(|error| {
             self.system.remove_process(pid);
             ExitReason::Other(error.to_string())
-        })
+        })?;
+
+        // If only its name were taken back, each further attempt would leave one more actor behind.
+        tiebeam_world::undo::record("named actor", || {
+            let system = self.system.clone();
+            async move {
+                system.exit(pid, ExitReason::Kill);
+                system.wait(pid).await;
+            }
+        });
+        Ok(())
     }
 }
 

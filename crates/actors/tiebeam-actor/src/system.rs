@@ -7,11 +7,13 @@ mod introspect;
 mod metrics;
 mod names;
 mod offers;
+mod owner;
 mod processes;
 mod remote;
 mod runtime_calls;
 mod supervision;
 
+use std::any::Any;
 use std::fmt;
 use std::future::Future;
 use std::sync::atomic::{AtomicU64, Ordering, fence};
@@ -27,7 +29,7 @@ pub use crash_log::Incident;
 pub use introspect::{ProcessInfo, ProcessTree, Rank};
 pub(crate) use offers::Offered;
 pub use supervision::{Load, Supervised};
-use tiebeam_world::{lock, read_lock, write_lock};
+use tiebeam_world::{lock, read_lock, undo, write_lock};
 
 use crate::loss_log::LossLog;
 use crate::process::Process;
@@ -40,6 +42,7 @@ use crash_log::CrashLog;
 use crash_log::IncidentObserver;
 use names::Names;
 use offers::Offers;
+use owner::Owner;
 use processes::Processes;
 use remote::PendingCalls;
 
@@ -108,6 +111,7 @@ struct Inner {
     loss_log: LossLog,
     crash_log: CrashLog,
     incident_observer: IncidentObserver,
+    owner: Owner,
 }
 
 impl System {
@@ -147,6 +151,7 @@ impl System {
             loss_log: LossLog::default(),
             crash_log: CrashLog::default(),
             incident_observer: IncidentObserver::new(),
+            owner: Owner::default(),
         };
         Self { inner: Arc::new(inner) }
     }
@@ -189,7 +194,19 @@ impl System {
         if process.exit_reason().is_some() {
             return Err(RegisterError::NoProc { pid });
         }
-        names.register(name.into(), pid)
+        let name = name.into();
+        names.register(name.clone(), pid)?;
+        drop(names);
+
+        undo::record("local name", || {
+            let system = self.clone();
+            async move {
+                if system.whereis(&name) == Some(pid) {
+                    system.unregister(&name);
+                }
+            }
+        });
+        Ok(())
     }
 
     /// Removes a name. Returns the process that had it.
@@ -325,7 +342,7 @@ impl System {
         if self.inner.processes.add(process.pid().serial, process, limit) {
             return Ok(());
         }
-        if self.inner.processes.is_closed() {
+        if self.inner.processes.is_closed() || self.inner.processes.is_refusing() {
             return Err(ExitReason::Other("node has stopped".to_owned()));
         }
         // The refused process was counted for a moment, in which the last one may have ended.
@@ -427,4 +444,29 @@ impl fmt::Debug for System {
         let Pid { node, incarnation, .. } = self.inner.root;
         write!(f, "System({node}.{incarnation})")
     }
+}
+
+/// Kills all processes of a system, as the end of its program would. Later starts fail, so no supervisor restarts a child.
+pub fn kill_all(system: &System) {
+    system.inner.processes.refuse_all();
+
+    // Children go first: one that traps exits would run its `terminate` at the death of its parent.
+    for process in system.inner.processes.all().iter().rev() {
+        system.exit(process.pid(), ExitReason::Kill);
+    }
+    system.close_when_empty();
+}
+
+/// Makes `owner` the owner of a system for as long as the returned reference lives. Only the first call has an effect.
+#[must_use]
+pub fn set_owner<T: Any + Send + Sync>(system: &System, owner: T) -> Arc<T> {
+    let owner = Arc::new(owner);
+    system.inner.owner.set(&owner);
+    owner
+}
+
+/// Returns the owner of a system, if it has one of type `T` that still lives.
+#[must_use]
+pub fn owner_of<T: Any + Send + Sync>(system: &System) -> Option<Arc<T>> {
+    system.inner.owner.get()
 }

@@ -19,6 +19,7 @@ pub mod spans;
 pub mod testkit;
 mod thread_yield;
 mod ticks;
+pub mod undo;
 
 use std::cell::{Cell, RefCell};
 use std::fmt;

@@ -54,16 +54,30 @@ impl Default for DynamicSpec {
 pub struct DynamicSupervisor<A: Actor> {
     spec: DynamicSpec,
     restarts: Restarts,
-    /// The running children, with the arguments for their restart.
-    children: BTreeMap<Pid, A::Args>,
+    /// The running children, with the arguments for their restart unless they were started as temporary ones.
+    children: BTreeMap<Pid, Option<KeptArgs<A::Args>>>,
     /// Arguments of children whose restart failed and will be tried again.
-    restarting: BTreeMap<u64, A::Args>,
+    restarting: BTreeMap<u64, KeptArgs<A::Args>>,
     /// The number of failed restarts so far. It is the latest key of `restarting`.
     retries: u64,
 }
 
+/// Arguments that are kept for restarts. Only the caller that has brought them knows that they can be cloned.
+struct KeptArgs<Args> {
+    args: Args,
+    clone: fn(&Args) -> Args,
+}
+
+impl<Args> KeptArgs<Args> {
+    fn copy(&self) -> Args {
+        (self.clone)(&self.args)
+    }
+}
+
 struct StartChild<Args> {
     args: Args,
+    /// `None` for a child that is never restarted.
+    kept: Option<KeptArgs<Args>>,
     /// The process on another node that requested the child, if any.
     remote_spawner: Option<Box<RemoteSpawner>>,
 }
@@ -90,7 +104,19 @@ where
         args: A::Args,
         remote_spawner: Option<Box<RemoteSpawner>>,
     ) -> Result<Addr<A>, ChildError> {
-        self.call(StartChild { args, remote_spawner }).await?
+        let kept = KeptArgs { args: args.clone(), clone: A::Args::clone };
+        self.call(StartChild { args, kept: Some(kept), remote_spawner }).await?
+    }
+}
+
+impl<A: Actor> Addr<DynamicSupervisor<A>> {
+    /// Starts a child that is never restarted, whatever [`DynamicSpec::restart`] says. The supervisor keeps no copy of
+    /// its arguments, so they may be something that exists once, such as a socket.
+    ///
+    /// # Errors
+    /// As [`Addr::start_child`].
+    pub async fn start_temporary_child(&self, args: A::Args) -> Result<Addr<A>, ChildError> {
+        self.call(StartChild { args, kept: None, remote_spawner: None }).await?
     }
 
     /// Stops a child and removes it.
@@ -118,12 +144,9 @@ where
     }
 }
 
-impl<A: Actor> DynamicSupervisor<A>
-where
-    A::Args: Clone + Sync,
-{
+impl<A: Actor> DynamicSupervisor<A> {
     /// Starts a new child with the arguments of one that has ended. Ends the supervisor if the intensity is exceeded.
-    async fn restart(&mut self, args: A::Args, ctx: &mut Ctx<Self>) {
+    async fn restart(&mut self, args: KeptArgs<A::Args>, ctx: &mut Ctx<Self>) {
         let child = std::any::type_name::<A>();
         if !self.restarts.record(now()) {
             tracing::error!(supervisor = %ctx.pid(), "restart intensity exceeded: the supervisor ends");
@@ -132,10 +155,10 @@ where
         }
         ctx.system().count_restart(ctx.pid(), child);
 
-        match ctx.spawn_link::<A>(args.clone()).await {
+        match ctx.spawn_link::<A>(args.copy()).await {
             Ok(child) => {
                 tracing::debug!(supervisor = %ctx.pid(), child = %child.pid(), "child restarted");
-                self.children.insert(child.pid(), args);
+                self.children.insert(child.pid(), Some(args));
             }
             Err(ExitReason::Ignore) => tracing::debug!(supervisor = %ctx.pid(), child, "child is no longer needed"),
             Err(reason) => {
@@ -148,17 +171,18 @@ where
     }
 
     fn infos(&self) -> Vec<ChildInfo> {
-        let info = |id, state| ChildInfo { id, state, restart: self.spec.restart, is_supervisor: false };
-        let running = self.children.keys().map(|pid| info(pid.to_string(), ChildState::Running(*pid)));
-        let restarting = self.restarting.keys().map(|_| info("restarting".to_owned(), ChildState::Restarting));
+        let info = |id, state, restart| ChildInfo { id, state, restart, is_supervisor: false };
+        let running = self.children.iter().map(|(pid, kept)| {
+            let restart = if kept.is_some() { self.spec.restart } else { Restart::Temporary };
+            info(pid.to_string(), ChildState::Running(*pid), restart)
+        });
+        let restarting =
+            self.restarting.keys().map(|_| info("restarting".to_owned(), ChildState::Restarting, self.spec.restart));
         running.chain(restarting).collect()
     }
 }
 
-impl<A: Actor> Actor for DynamicSupervisor<A>
-where
-    A::Args: Clone + Sync,
-{
+impl<A: Actor> Actor for DynamicSupervisor<A> {
     type Args = DynamicSpec;
 
     async fn init(spec: DynamicSpec, ctx: &mut Ctx<Self>) -> Result<Self, ExitReason> {
@@ -169,9 +193,10 @@ where
 
     async fn info(&mut self, info: Info, ctx: &mut Ctx<Self>) {
         let Info::Exit { from, reason } = info else { return };
-        let Some(args) = self.children.remove(&from) else { return };
+        let Some(kept) = self.children.remove(&from) else { return };
 
         tracing::debug!(supervisor = %ctx.pid(), child = %from, %reason, "child ended");
+        let Some(args) = kept else { return };
         match plan::restart_decision(self.spec.restart, &reason) {
             RestartDecision::Restart => self.restart(args, ctx).await,
             RestartDecision::KeepSpec | RestartDecision::RemoveSpec => {}
@@ -184,15 +209,12 @@ where
     }
 }
 
-impl<A: Actor> Handler<StartChild<A::Args>> for DynamicSupervisor<A>
-where
-    A::Args: Clone + Sync,
-{
+impl<A: Actor> Handler<StartChild<A::Args>> for DynamicSupervisor<A> {
     type Reply = Result<Addr<A>, ChildError>;
 
     async fn handle(
         &mut self,
-        StartChild { args, remote_spawner }: StartChild<A::Args>,
+        StartChild { args, kept, remote_spawner }: StartChild<A::Args>,
         ctx: &mut Ctx<Self>,
     ) -> Self::Reply {
         if self.children.len() + self.restarting.len() >= self.spec.children_max as usize {
@@ -201,17 +223,14 @@ where
             return Err(ChildError::TooMany { limit });
         }
 
-        let child = ctx.starter().requested_by(remote_spawner).spawn::<A>(args.clone()).await;
+        let child = ctx.starter().requested_by(remote_spawner).spawn::<A>(args).await;
         let child = child.map_err(|reason| ChildError::Start { reason })?;
-        self.children.insert(child.pid(), args);
+        self.children.insert(child.pid(), kept);
         Ok(child)
     }
 }
 
-impl<A: Actor> Handler<StopChild> for DynamicSupervisor<A>
-where
-    A::Args: Clone + Sync,
-{
+impl<A: Actor> Handler<StopChild> for DynamicSupervisor<A> {
     type Reply = Result<(), ChildError>;
 
     async fn handle(&mut self, StopChild(pid): StopChild, ctx: &mut Ctx<Self>) -> Self::Reply {
@@ -224,10 +243,7 @@ where
     }
 }
 
-impl<A: Actor> Handler<WhichChildren> for DynamicSupervisor<A>
-where
-    A::Args: Clone + Sync,
-{
+impl<A: Actor> Handler<WhichChildren> for DynamicSupervisor<A> {
     type Reply = Vec<ChildInfo>;
 
     async fn handle(&mut self, _: WhichChildren, _: &mut Ctx<Self>) -> Vec<ChildInfo> {
@@ -235,10 +251,7 @@ where
     }
 }
 
-impl<A: Actor> Handler<RetryRestart> for DynamicSupervisor<A>
-where
-    A::Args: Clone + Sync,
-{
+impl<A: Actor> Handler<RetryRestart> for DynamicSupervisor<A> {
     type Reply = ();
 
     async fn handle(&mut self, RetryRestart(number): RetryRestart, ctx: &mut Ctx<Self>) {

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use tiebeam_wire::{Incarnation, NodeId, codec};
-use tiebeam_world::{lock, read_lock, write_lock};
+use tiebeam_world::{lock, read_lock, undo, write_lock};
 
 use super::System;
 use crate::process::{Process, RemoteCaller};
@@ -72,7 +72,18 @@ impl System {
 
     /// Adds an offer, or replaces the one with the same name.
     pub(crate) fn insert_offer(&self, name: &'static str, offered: Offered) {
-        write_lock(&self.inner.offers.by_name).insert(name, offered);
+        let replaced = write_lock(&self.inner.offers.by_name).insert(name, offered);
+
+        undo::record("offer", || {
+            let system = self.clone();
+            async move {
+                let mut by_name = write_lock(&system.inner.offers.by_name);
+                match replaced {
+                    Some(replaced) => by_name.insert(name, replaced),
+                    None => by_name.remove(name),
+                };
+            }
+        });
     }
 
     /// Removes an offer. Returns whether it existed.

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 use std::hash::{BuildHasherDefault, Hasher};
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, RwLock};
 
 use tiebeam_world::{read_lock, write_lock};
@@ -29,6 +29,8 @@ pub(super) struct Processes {
     shards: Box<[RwLock<Shard>]>,
     /// The number of processes, and the flags [`CLOSING`] and [`CLOSED`]. One value, so that no start overlaps the close.
     count: AtomicU64,
+    /// Whether new processes are refused although the table isn't empty.
+    is_refusing: AtomicBool,
 }
 
 /// Hashes serials. They count up and can't be chosen by an attacker.
@@ -53,13 +55,17 @@ impl Hasher for SerialHasher {
 
 impl Default for Processes {
     fn default() -> Self {
-        Self { shards: (0..SHARDS).map(|_| RwLock::default()).collect(), count: AtomicU64::new(0) }
+        let shards = (0..SHARDS).map(|_| RwLock::default()).collect();
+        Self { shards, count: AtomicU64::new(0), is_refusing: AtomicBool::new(false) }
     }
 }
 
 impl Processes {
     /// Adds a process unless the table already holds `limit` processes, or is closed.
     pub(super) fn add(&self, serial: u64, process: Arc<dyn Process>, limit: u32) -> bool {
+        if self.is_refusing() {
+            return false;
+        }
         if self.count.fetch_add(1, Ordering::Relaxed) & !CLOSING >= u64::from(limit) {
             self.count.fetch_sub(1, Ordering::Relaxed);
             return false;
@@ -124,6 +130,15 @@ impl Processes {
 
     pub(super) fn count(&self) -> u32 {
         (self.count.load(Ordering::Relaxed) & !(CLOSING | CLOSED)) as u32
+    }
+
+    /// Takes no more processes from now on.
+    pub(super) fn refuse_all(&self) {
+        self.is_refusing.store(true, Ordering::Release);
+    }
+
+    pub(super) fn is_refusing(&self) -> bool {
+        self.is_refusing.load(Ordering::Acquire)
     }
 
     /// Allows [`close_if_due`](Self::close_if_due) to close the table.
