@@ -679,14 +679,14 @@ impl Cluster {
 
     /// Prepares the node to leave: it reports that it isn't ready, and its actors are removed from groups, names,
     /// presence and services, so that no new work finds them. New registrations fail with
-    /// [`ClusterRegistryError::Draining`](crate::ClusterRegistryError::Draining). The actors continue to run;
-    /// connected nodes know after about 50 ms. Only a restart undoes this.
+    /// [`ClusterRegistryError::Draining`](crate::ClusterRegistryError::Draining). The actors continue to run,
+    /// and keep their subscriptions. Connected nodes know after about 50 ms. Only a restart undoes this.
     pub fn drain(&self) {
         self.set_ready(Readiness::NotReady("node is about to leave".to_owned()));
         Registries::withdraw_all(&self.node);
     }
 
-    /// Leaves the cluster: stops virtual actors and singletons within 2 s, releases leases, closes all connections,
+    /// Leaves the cluster: stops virtual actors and singletons, releases leases, closes all connections,
     /// and waits up to 1 s until peers know. A second call returns at once.
     #[doc(hidden)]
     pub fn shutdown(&self) -> BoxFuture<'_, ()> {

@@ -44,5 +44,5 @@
 //! Further reading: `pg` of OTP.
 
 pub use tiebeam_registry::groups::{
-    Broadcast, DEFAULT_SCOPE, Group, GroupEvent, GroupEvents, Groups, LeaveError, Scope,
+    Broadcast, Broadcastable, DEFAULT_SCOPE, Group, GroupEvent, GroupEvents, Groups, LeaveError, Scope,
 };

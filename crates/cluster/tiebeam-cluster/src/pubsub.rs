@@ -23,14 +23,15 @@
 //! messages of its own node at once, and those of connected nodes after about 50 ms.
 //!
 //! A stream drops its oldest messages when its buffer is full, and an actor misses messages that don't fit into its
-//! mailbox. Both are counted.
+//! mailbox. Messages are also lost with a connection. [`Subscriber::recv`] and [`Subscription::monitor`] report each
+//! such gap as [`Missed`]. Subscriptions last while their node drains.
 //!
-//! **Limits.** Topic names have up to 255 bytes. A node has up to 65,536 subscriptions. A message must fit into a
+//! **Limits.** Topic names have up to 255 bytes. A node has up to 524,288 subscriptions. A message must fit into a
 //! frame. A node that doesn't read its frames for long loses its connection.
 //!
 //! Each node with subscribers of a topic is a member of a process group in scope [`SCOPE`], with all properties of
 //! [process groups](crate::groups).
 
 pub use tiebeam_registry::pubsub::{
-    Message, PubSub, Published, SCOPE, SUBSCRIPTIONS_MAX, SubscribeError, Subscriber, Subscription, Topic,
+    Message, Missed, PubSub, Published, SCOPE, SUBSCRIPTIONS_MAX, SubscribeError, Subscriber, Subscription, Topic,
 };

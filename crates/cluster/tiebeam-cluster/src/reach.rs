@@ -11,6 +11,7 @@ use std::sync::Arc;
 use tiebeam_crdt::ReplicaId;
 use tiebeam_net::Reason;
 use tiebeam_registry::replicated::{ClusterRegistryError, RegistrySchema as _};
+use tiebeam_registry::visible_entries::TopicFilter;
 use tiebeam_registry::watch::{ChangeOf, RegistryWatch};
 use tiebeam_wire::{Incarnation, NodeId, Role};
 
@@ -69,7 +70,7 @@ fn reach_key(node: &Node, member: ReplicaId) -> Option<ReachKey> {
 
 /// Applies the entries of all cores to the membership view. Runs for ever.
 pub(crate) async fn watch(node: Arc<Node>) {
-    let mut watch = RegistryWatch::<ReachSchema>::new(&node, Box::new(|_| true))
+    let mut watch = RegistryWatch::<ReachSchema>::new(&node, TopicFilter::Matching(Box::new(|_| true)))
         .expect("this is the only watcher of the reach registry");
     let mut reached = ReachedNodes::default();
     while let Some(ChangeOf::<ReachSchema> { topic: replica, before, after, .. }) = watch.next().await {

@@ -20,6 +20,7 @@ use bytes::Bytes;
 use tiebeam_actor::Pid;
 use tiebeam_crdt::ReplicaId;
 use tiebeam_crdt::replicator::{Config, Event};
+use tiebeam_registry::context::NodeContext as _;
 use tiebeam_registry::groups::{self, GroupsSchema};
 use tiebeam_registry::multicast::{MULTICAST_VERSION, Multicast};
 use tiebeam_registry::names::{self, ConflictActions, NamesSchema};
@@ -119,6 +120,13 @@ impl Registries {
 
         if before.map(replica) != now.map(replica) {
             self.forwarding.forget_sender(peer);
+        }
+
+        match (before, now) {
+            // A direct connection replaces the way through the cores, on which nothing is lost.
+            (Some(Visibility::ThroughCores(former)), Some(Visibility::Connected(present))) if former == present => {}
+            (_, Some(_)) => self.subscriptions.node_gained(node.runtime()),
+            (_, None) => self.subscriptions.node_lost(),
         }
 
         match (before, now) {

@@ -44,8 +44,8 @@ pub struct Kind<A> {
 pub struct HostingConfig {
     /// Only nodes with this role host the kind; on others, hosting has no effect. Default `None`: all nodes host it.
     pub role: Option<Role>,
-    /// The time without a message after which an actor is shut down. It is checked four times during this time. At
-    /// least 100 ms; default 5 minutes.
+    /// The time without a message after which an actor is shut down. Every message counts, also a published value or one
+    /// that it sends itself. Its timers don't. It is checked four times during this time. At least 100 ms; default 5 minutes.
     pub idle: Duration,
     /// The maximum number of actors of this kind on this node; further ones are refused. Default 100,000.
     pub activations_max: usize,
@@ -288,10 +288,10 @@ impl VirtualActors {
         Box::pin(host::stop_receiving(&self.node))
     }
 
-    /// Stops hosting all kinds with a handover, and waits a limited time until their states have moved.
+    /// Stops hosting all kinds and singletons, and waits a limited time until their actors have ended or moved.
     #[doc(hidden)]
     pub fn hand_over_all(&self) -> BoxFuture<'_, ()> {
-        Box::pin(host::hand_over_all(&self.node))
+        close_all(&self.node)
     }
 
     /// Calls `observer` with `KIND/KEY` and the reason whenever a handover fails. Only the first call has an effect.

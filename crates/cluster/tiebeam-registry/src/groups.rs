@@ -15,10 +15,32 @@ use crate::multicast::Multicast;
 use crate::replicated::{
     ClusterRegistryError, RegistryOperations, RegistrySchema, RegistryState, ReplicatedRegistry, check_name,
 };
+use crate::visible_entries::TopicFilter;
 use crate::watch::{ChangeOf, MonitorHandle, RegistryWatch, WatchError};
 
 /// The scope of groups that [`Groups::group`] returns.
 pub const DEFAULT_SCOPE: &str = "default";
+
+/// The scope of the groups that list the nodes with subscribers.
+pub(crate) const PUBSUB_SCOPE: &str = "tiebeam.pubsub";
+
+/// A message that a group can [broadcast](Group::broadcast): any type that is `Clone`, and the message of a `#[cast]`
+/// method whose arguments are.
+#[diagnostic::on_unimplemented(
+    message = "a group can't broadcast `{Self}`, since it can't be cloned",
+    note = "the message must be `Clone`, or belong to a `#[cast]` method whose arguments are all `Clone`"
+)]
+pub trait Broadcastable {
+    /// Returns the copy that one member on this node gets.
+    #[must_use]
+    fn copy_for_member(&self) -> Self;
+}
+
+impl<M: Clone> Broadcastable for M {
+    fn copy_for_member(&self) -> Self {
+        self.clone()
+    }
+}
 
 /// Gives access to the process groups of all connected nodes.
 #[derive(Clone)]
@@ -161,12 +183,11 @@ impl Scope {
     /// Subscribes to the changes of all groups of this scope.
     ///
     /// # Errors
-    /// [`WatchError::TooMany`] if this node already has 4,096 monitors and streams of groups.
+    /// [`WatchError::TooMany`] if this node already has 524,288 monitors and streams of groups.
     pub fn events(&self) -> Result<GroupEvents, WatchError> {
         let name = self.name.clone();
-        Ok(GroupEvents {
-            watch: RegistryWatch::new(&self.node, Box::new(move |topic: &(String, String)| topic.0 == name))?,
-        })
+        let of_scope = TopicFilter::Matching(Box::new(move |(scope, _): &(String, String)| *scope == name));
+        Ok(GroupEvents { watch: RegistryWatch::new(&self.node, of_scope)? })
     }
 
     /// Sends the changes of all groups of this scope to an actor of this node, as messages, until the actor ends.
@@ -234,7 +255,7 @@ impl<A: Actor> Group<A> {
     pub fn broadcast<M>(&self, message: M) -> Broadcast
     where
         A: Handler<M>,
-        M: Clone + Send + 'static,
+        M: Broadcastable + Send + 'static,
     {
         let me = self.node.me().node;
         let system = &self.node.system();
@@ -257,7 +278,7 @@ impl<A: Actor> Group<A> {
         }
 
         for (pid, _) in pids.iter().filter(|(pid, _)| pid.node == me) {
-            match system.addr::<A>(*pid).try_cast(message.clone()) {
+            match system.addr::<A>(*pid).try_cast(message.copy_for_member()) {
                 Ok(()) => sent.here += 1,
                 Err(_) => sent.missed_here += 1,
             }
@@ -268,12 +289,9 @@ impl<A: Actor> Group<A> {
     /// Subscribes to the changes of this group.
     ///
     /// # Errors
-    /// [`WatchError::TooMany`] if this node already has 4,096 monitors and streams of groups.
+    /// [`WatchError::TooMany`] if this node already has 524,288 monitors and streams of groups.
     pub fn events(&self) -> Result<GroupEvents, WatchError> {
-        let topic = self.topic();
-        Ok(GroupEvents {
-            watch: RegistryWatch::new(&self.node, Box::new(move |other: &(String, String)| *other == topic))?,
-        })
+        Ok(GroupEvents { watch: RegistryWatch::new(&self.node, TopicFilter::One(self.topic()))? })
     }
 
     /// Sends the changes of this group to an actor of this node, as [`Scope::monitor`] does.
@@ -389,6 +407,11 @@ impl RegistrySchema for GroupsSchema {
 
     fn registry(node: &dyn GroupsContext) -> &ReplicatedRegistry<Self> {
         node.groups()
+    }
+
+    /// A node that drains still serves its clients, who would otherwise hear nothing.
+    fn outlasts_drain(key: &Membership) -> bool {
+        key.scope == PUBSUB_SCOPE
     }
 }
 

@@ -13,6 +13,7 @@ pub use crate::deprecated::names::*;
 use crate::replicated::{
     ClusterRegistryError, EntryLoss, RegistryOperations, RegistrySchema, ReplicatedRegistry, check_name,
 };
+use crate::visible_entries::TopicFilter;
 use crate::watch::{ChangeOf, RegistryWatch, WatchError};
 
 /// The text of the exit reason with which a losing actor ends.
@@ -205,10 +206,10 @@ impl Names {
     /// Subscribes to changes of a name's owner, beginning with the current one.
     ///
     /// # Errors
-    /// [`WatchError::TooMany`] if this node already has 4,096 watchers of names.
+    /// [`WatchError::TooMany`] if this node already has 524,288 watchers of names.
     pub fn events(&self, name: &str) -> Result<NameEvents, WatchError> {
         let name = name.to_owned();
-        Ok(NameEvents { watch: RegistryWatch::new(&self.node, Box::new(move |other: &String| *other == name))? })
+        Ok(NameEvents { watch: RegistryWatch::new(&self.node, TopicFilter::One(name))? })
     }
 }
 

@@ -14,6 +14,7 @@ use tiebeam_wire::message::{EncodeError, Format, Schema};
 
 use crate::context::NodeContext;
 use crate::replicated::{ClusterRegistryError, RegistryOperations, RegistrySchema, ReplicatedRegistry, check_name};
+use crate::visible_entries::TopicFilter;
 use crate::watch::{ChangeOf, MonitorHandle, RegistryWatch, WatchError};
 
 /// A node with a presence registry.
@@ -194,10 +195,10 @@ impl Topic {
     /// Subscribes to the changes under this topic.
     ///
     /// # Errors
-    /// [`WatchError::TooMany`] if this node already has 4,096 monitors and streams of presence.
+    /// [`WatchError::TooMany`] if this node already has 524,288 monitors and streams of presence.
     pub fn events(&self) -> Result<PresenceEvents, WatchError> {
         let name = self.name.clone();
-        Ok(PresenceEvents { watch: RegistryWatch::new(&self.node, Box::new(move |other: &String| *other == name))? })
+        Ok(PresenceEvents { watch: RegistryWatch::new(&self.node, TopicFilter::One(name))? })
     }
 
     /// Sends the changes under this topic to an actor of this node, as messages, until the actor ends.

@@ -1,5 +1,7 @@
 //! Publish/subscribe on all connected nodes, without storage.
 
+mod gaps;
+
 use std::any::{Any, TypeId};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
@@ -14,18 +16,22 @@ use tiebeam_actor::{Addr, Handler, Pid};
 use tiebeam_crdt::ReplicaId;
 use tiebeam_wire::codec::DecodeError;
 use tiebeam_wire::message::Schema;
-use tiebeam_world::{TaskGuard, lock, read_lock, write_lock};
+use tiebeam_wire::{Instant, Role};
+use tiebeam_world::{TaskGuard, lock, read_lock, undo, write_lock};
+use tokio::runtime::Handle;
 use tokio::sync::Notify;
 
-use crate::context::on_actor_exit;
+pub use self::gaps::Missed;
+use self::gaps::{ANNOUNCEMENT_TIME, GapReporter, Gaps};
+use crate::context::{on_actor_exit, spawn};
 use crate::groups::{self, GroupsContext, Membership};
 use crate::multicast::Multicast;
 use crate::replicated::{ClusterRegistryError, check_name};
 
 /// The scope of the process groups that list the nodes with subscribers.
-pub const SCOPE: &str = "tiebeam.pubsub";
+pub const SCOPE: &str = groups::PUBSUB_SCOPE;
 /// The maximum number of subscriptions of a node.
-pub const SUBSCRIPTIONS_MAX: usize = 65_536;
+pub const SUBSCRIPTIONS_MAX: usize = 524_288;
 
 /// A type that can be published. Implemented for all types that meet the bounds.
 pub trait Message: Clone + Send + Serialize + DeserializeOwned + 'static {}
@@ -37,9 +43,10 @@ pub struct PubSub {
     node: Arc<dyn PubSubContext>,
 }
 
-/// Publishes and subscribes to messages of type `M` under a name. Dropping it doesn't change anything. All nodes must
-/// use the same type for a name, because messages contain no type information: a message of another type is dropped if
-/// it can't be decoded, and misread otherwise.
+/// Publishes and subscribes to messages of type `M` under a name. Dropping it doesn't change anything.
+///
+/// A subscriber drops a message whose type has other fields or variants than `M`, and reports it as [`Missed`]. Types are
+/// compared from cluster version 3 on.
 pub struct Topic<M> {
     node: Arc<dyn PubSubContext>,
     name: String,
@@ -91,12 +98,23 @@ pub struct Subscription {
     node: Arc<dyn PubSubContext>,
     topic: String,
     id: u64,
+    gaps: Gaps,
 }
 
 /// Receives the messages of a topic until it is dropped.
 pub struct Subscriber<M> {
     subscription: Subscription,
     buffer: Arc<Buffer<M>>,
+}
+
+/// What a subscription did with a message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Offered {
+    Accepted,
+    /// A stream has dropped its oldest message to make room.
+    AcceptedInsteadOfOldest,
+    /// The mailbox is full, or the message has another type.
+    Refused,
 }
 
 struct Buffer<M> {
@@ -148,7 +166,8 @@ impl<M: Message> Topic<M> {
         Published { here, missed_here, ..published }
     }
 
-    /// Sends an actor of this node all messages from now on, as casts, until the actor ends.
+    /// Sends an actor of this node all messages from now on, as casts, until the actor ends. With
+    /// [`Subscription::monitor`], it also learns when it has missed some.
     ///
     /// # Errors
     /// [`SubscribeError`]; then nothing was changed.
@@ -158,7 +177,10 @@ impl<M: Message> Topic<M> {
             return Err(ClusterRegistryError::NoProc { pid }.into());
         }
         let actor = actor.clone();
-        self.add(Some(pid), move |message: &M| actor.try_cast(message.clone()).is_ok())
+        self.add(Some(pid), move |message: &M| match actor.try_cast(message.clone()) {
+            Ok(()) => Offered::Accepted,
+            Err(_) => Offered::Refused,
+        })
     }
 
     /// Returns a stream of all messages from now on. Up to `buffer_max` messages, at least one, wait to be read.
@@ -172,24 +194,33 @@ impl<M: Message> Topic<M> {
             Buffer { messages: Mutex::default(), messages_max, dropped: AtomicU64::new(0), wake: Notify::new() };
         let buffer = Arc::new(buffer);
         let filled = Arc::clone(&buffer);
-        let subscription = self.add(None, move |message: &M| {
-            filled.push(message.clone());
-            true
-        })?;
+        let subscription = self.add(None, move |message: &M| filled.push(message.clone()))?;
         Ok(Subscriber { subscription, buffer })
     }
 
     fn add(
         &self,
         actor: Option<Pid>,
-        offer: impl Fn(&M) -> bool + Send + 'static,
+        offer: impl Fn(&M) -> Offered + Send + 'static,
     ) -> Result<Subscription, SubscribeError> {
         check_name("topic", &self.name)?;
-        let offer = move |message: &dyn Any| message.downcast_ref::<M>().is_some_and(&offer);
+        let offer = move |message: &dyn Any| message.downcast_ref::<M>().map_or(Offered::Refused, &offer);
         let decode = |body: &[u8]| Ok(Box::new(Schema::of::<M>().decode_whole::<M>(body)?) as Box<dyn Any>);
-        let sink = SubscriptionSink { message: TypeId::of::<M>(), decode, offer: Box::new(offer), _end: None };
-        let id = self.node.subscriptions().subscribe(&self.node, &self.name, sink, actor)?;
-        Ok(Subscription { node: Arc::clone(&self.node), topic: self.name.clone(), id })
+        let offer = Box::new(offer);
+        let announced_at = tiebeam_world::now() + ANNOUNCEMENT_TIME;
+        let sink = SubscriptionSink {
+            message: TypeId::of::<M>(),
+            decode,
+            offer,
+            gaps: GapReporter::default(),
+            announced_at,
+            _end: None,
+        };
+
+        let subscriptions = self.node.subscriptions();
+        let gaps = Gaps::new(&sink.gaps, &subscriptions.gaps);
+        let id = subscriptions.subscribe(&self.node, &self.name, sink, actor)?;
+        Ok(Subscription { node: Arc::clone(&self.node), topic: self.name.clone(), id, gaps })
     }
 }
 
@@ -199,31 +230,42 @@ impl Subscription {
         self.end();
     }
 
+    /// Sends [`Missed`] to an actor of this node after each gap, until the subscription ends. If the actor's mailbox is
+    /// full, the notice waits for room.
+    pub fn monitor<A: Handler<Missed, Reply = ()>>(&self, watcher: &Addr<A>) {
+        let mut gaps = self.gaps.clone();
+        let missed = self.missed();
+        let watcher = watcher.clone();
+        drop(spawn(self.node.runtime(), "cluster.monitor", async move {
+            while gaps.next().await.is_some() {
+                watcher.cast(missed.clone()).await;
+            }
+        }));
+    }
+
+    fn missed(&self) -> Missed {
+        Missed { topic: self.topic.clone() }
+    }
+
     fn end(&self) {
         self.node.subscriptions().unsubscribe(&*self.node, &self.topic, self.id);
     }
 }
 
 impl<M> Subscriber<M> {
-    /// Waits for the next message. Returns `None` after the cluster was shut down and all buffered messages were read.
-    /// Cancel safe.
-    pub async fn next(&mut self) -> Option<M> {
-        let mut version = self.subscription.node.subscribe();
-        loop {
-            let stopped = version.borrow_and_update().stopped;
-            let message = lock(&self.buffer.messages).pop_front();
-            if message.is_some() {
-                return message;
-            }
-            if stopped {
-                tiebeam_world::consume_budget().await;
-                return None;
-            }
-            tokio::select! {
-                () = self.buffer.wake.notified() => {}
-                changed = version.changed() => changed.ok()?,
-            }
+    /// Waits for the next message, or for the notice that some may be missing. Returns `None` after the cluster was shut
+    /// down and all buffered messages were read. Cancel safe.
+    pub async fn recv(&mut self) -> Option<Result<M, Missed>> {
+        tokio::select! {
+            biased;
+            Some(()) = self.subscription.gaps.next() => Some(Err(self.subscription.missed())),
+            message = self.buffer.pop(&*self.subscription.node) => message.map(Ok),
         }
+    }
+
+    /// Waits like [`Subscriber::recv`], for a reader that doesn't care about gaps.
+    pub async fn next(&mut self) -> Option<M> {
+        self.buffer.pop(&*self.subscription.node).await
     }
 
     /// Returns how many messages were dropped because the buffer was full.
@@ -240,15 +282,39 @@ impl<M> Drop for Subscriber<M> {
 }
 
 impl<M> Buffer<M> {
-    fn push(&self, message: M) {
+    fn push(&self, message: M) -> Offered {
         let mut messages = lock(&self.messages);
+        let mut offered = Offered::Accepted;
         if messages.len() >= self.messages_max {
             messages.pop_front();
             self.dropped.fetch_add(1, Ordering::Relaxed);
+            offered = Offered::AcceptedInsteadOfOldest;
         }
         messages.push_back(message);
         drop(messages);
+
         self.wake.notify_one();
+        offered
+    }
+
+    /// Waits for a message. Returns `None` if there is none and the node has stopped. Cancel safe.
+    async fn pop(&self, node: &dyn PubSubContext) -> Option<M> {
+        let mut version = node.subscribe();
+        loop {
+            let stopped = version.borrow_and_update().stopped;
+            let message = lock(&self.messages).pop_front();
+            if message.is_some() {
+                return message;
+            }
+            if stopped {
+                tiebeam_world::consume_budget().await;
+                return None;
+            }
+            tokio::select! {
+                () = self.wake.notified() => {}
+                changed = version.changed() => changed.ok()?,
+            }
+        }
     }
 }
 
@@ -295,6 +361,7 @@ pub struct Subscriptions {
     by_name: RwLock<BTreeMap<String, Arc<Mutex<Sinks>>>>,
     ids: AtomicU64,
     count: AtomicU64,
+    gaps: GapReporter,
 }
 
 impl fmt::Debug for Subscriptions {
@@ -306,19 +373,42 @@ impl fmt::Debug for Subscriptions {
 type Sinks = BTreeMap<u64, SubscriptionSink>;
 /// A decoded message without its static type.
 type Decoded = Result<Box<dyn Any>, DecodeError>;
-type Offer = dyn Fn(&dyn Any) -> bool + Send;
+type Offer = dyn Fn(&dyn Any) -> Offered + Send;
 
 /// Delivers the messages of a topic to one subscription.
 struct SubscriptionSink {
     message: TypeId,
     decode: fn(&[u8]) -> Decoded,
-    /// Offers a message; returns whether it was accepted.
     offer: Box<Offer>,
+    gaps: GapReporter,
+    /// From when on other nodes know that this one has subscribers of the topic.
+    announced_at: Instant,
     /// Waits for the end of the actor.
     _end: Option<TaskGuard>,
 }
 
+impl SubscriptionSink {
+    /// Returns whether the subscription has accepted the message.
+    fn deliver(&self, message: &dyn Any) -> bool {
+        let offered = (self.offer)(message);
+        if offered != Offered::Accepted {
+            self.gaps.report();
+        }
+        offered != Offered::Refused
+    }
+}
+
 impl Subscriptions {
+    /// Tells all subscribers that messages may have been lost with a connection or a node.
+    pub fn node_lost(&self) {
+        self.gaps.report();
+    }
+
+    /// Tells all subscribers that a node has appeared, which may have published while it was out of reach.
+    pub fn node_gained(&self, runtime: &Handle) {
+        self.gaps.report_when_announced(runtime);
+    }
+
     /// Adds a subscription, which ends with `actor` if one is given, and returns its id. The first one of a topic makes
     /// this node a member of the topic's group.
     fn subscribe(
@@ -329,6 +419,8 @@ impl Subscriptions {
         actor: Option<Pid>,
     ) -> Result<u64, SubscribeError> {
         let id = self.ids.fetch_add(1, Ordering::Relaxed);
+        let has_other_nodes = has_other_nodes(&**node);
+
         // Hold the lock while the registry is changed. Otherwise the first subscription of a topic and the end of its
         // last one could be announced in the wrong order.
         let mut by_name = write_lock(&self.by_name);
@@ -346,9 +438,23 @@ impl Subscriptions {
             let name = topic.to_owned();
             let ended = on_actor_exit(node, pid, move |node| node.subscriptions().unsubscribe(&**node, &name, id));
             sink._end = Some(ended.into_guard());
+
+            undo::record("subscription", || {
+                let node = Arc::clone(node);
+                let name = topic.to_owned();
+                async move { node.subscriptions().unsubscribe(&*node, &name, id) }
+            });
         }
 
-        lock(by_name.entry(topic.to_owned()).or_default()).insert(id, sink);
+        let mut sinks = lock(by_name.entry(topic.to_owned()).or_default());
+        if let Some(earlier) = sinks.values().next() {
+            sink.announced_at = earlier.announced_at;
+        }
+        if tiebeam_world::now() < sink.announced_at && has_other_nodes {
+            sink.gaps.report_when_announced(node.runtime());
+        }
+
+        sinks.insert(id, sink);
         self.count.fetch_add(1, Ordering::Relaxed);
         Ok(id)
     }
@@ -376,7 +482,7 @@ impl Subscriptions {
         // Hold the lock for the whole delivery, so that each subscription receives messages in the order in which they
         // were published.
         let sinks = lock(&sinks);
-        let accepted = sinks.values().filter(|sink| (sink.offer)(message)).count();
+        let accepted = sinks.values().filter(|sink| sink.deliver(message)).count();
         (accepted, sinks.len() - accepted)
     }
 
@@ -387,6 +493,9 @@ impl Subscriptions {
         if let Err(panic) = delivered {
             let panic = tiebeam_world::panic_message(&*panic);
             tracing::error!(topic, panic, "decoding or delivering a published message panicked, message dropped");
+            if let Some(sinks) = self.sinks(topic) {
+                lock(&sinks).values().for_each(|sink| sink.gaps.report());
+            }
         }
     }
 
@@ -400,8 +509,11 @@ impl Subscriptions {
                 decoded = Some((sink.message, (sink.decode)(body)));
             }
             match &decoded {
-                Some((_, Ok(message))) => drop((sink.offer)(&**message)),
-                Some((_, Err(error))) => tracing::warn!(topic, %error, "published message has another type, dropped"),
+                Some((_, Ok(message))) => drop(sink.deliver(&**message)),
+                Some((_, Err(error))) => {
+                    tracing::warn!(topic, %error, "published message has another type, dropped");
+                    sink.gaps.report();
+                }
                 None => {}
             }
         }
@@ -410,6 +522,11 @@ impl Subscriptions {
     fn sinks(&self, topic: &str) -> Option<Arc<Mutex<Sinks>>> {
         read_lock(&self.by_name).get(topic).cloned()
     }
+}
+
+fn has_other_nodes(node: &dyn PubSubContext) -> bool {
+    let mut members = [Role::Core, Role::Edge].into_iter().flat_map(|role| node.nodes_of_role(role));
+    members.any(|member| member != node.me().node)
 }
 
 /// Returns the group membership by which other nodes learn that this one has subscribers.

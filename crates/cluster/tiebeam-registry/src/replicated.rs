@@ -14,7 +14,7 @@ use tiebeam_actor::Pid;
 use tiebeam_crdt::replicator::{Config, Event, EventError, Expulsion, Output, ShardId, UpdateError};
 use tiebeam_crdt::{Change, Hlc, LwwMap, ReplicaId, Replicator, Timestamped};
 use tiebeam_wire::{Incarnation, Instant, NodeId, codec};
-use tiebeam_world::lock;
+use tiebeam_world::{lock, undo};
 use tokio::sync::Notify;
 
 use crate::context::{NodeContext, on_actor_exit};
@@ -57,6 +57,12 @@ pub trait RegistrySchema: Send + Sync + 'static {
     fn registry(node: &Self::Node) -> &ReplicatedRegistry<Self>
     where
         Self: Sized;
+
+    /// Returns whether an entry stays while its node drains. Those through which new work finds the node don't.
+    fn outlasts_drain(key: &Self::Key) -> bool {
+        let _ = key;
+        false
+    }
 
     /// Called when an actor of this node loses an entry to another one.
     fn on_loss(node: &Self::Node, lost: &EntryLoss<Self::Key>) {
@@ -189,7 +195,7 @@ impl<S: RegistrySchema> RegistryState<S> {
         key: &S::Key,
         value: S::Value,
     ) -> Result<bool, ClusterRegistryError> {
-        if self.is_draining {
+        if self.is_draining && !S::outlasts_drain(key) {
             return Err(ClusterRegistryError::Draining);
         }
         let timestamp = self.clock.timestamp(wall_ms);
@@ -217,10 +223,10 @@ impl<S: RegistrySchema> RegistryState<S> {
         true
     }
 
-    /// Removes all entries of this node, and refuses new ones.
+    /// Removes the entries of this node and refuses new ones, except those that outlast a drain.
     pub(crate) fn withdraw_all(&mut self, now: Instant, wall_ms: u64) {
         self.is_draining = true;
-        let keys: Vec<_> = self.owners.keys().cloned().collect();
+        let keys: Vec<_> = self.owners.keys().filter(|key| !S::outlasts_drain(key)).cloned().collect();
         for key in keys {
             self.withdraw(now, wall_ms, &key);
         }
@@ -439,17 +445,40 @@ impl<S: RegistrySchema> ReplicatedRegistry<S> {
         change: impl FnOnce(&RegistryState<S>) -> Result<Option<S::Value>, E>,
     ) -> Result<(), E> {
         let (now, wall_ms) = clocks();
+        let mut is_new_entry = false;
         let (changed, _) = self.apply_and_wake(node, |state| match change(state)? {
-            Some(value) => state.put(now, wall_ms, pid, key, value).map_err(E::from),
+            Some(value) => {
+                is_new_entry = state.owner(key) != Some(pid);
+                state.put(now, wall_ms, pid, key, value).map_err(E::from)
+            }
             None => {
                 state.withdraw(now, wall_ms, key);
                 Ok(false)
             }
         });
-        if changed? && pid.serial != 0 {
+        let is_new_actor = changed?;
+
+        // An entry of the node itself ends when the code that has made it says so.
+        if pid.serial == 0 {
+            return Ok(());
+        }
+        if is_new_actor {
             drop(on_actor_exit(node, pid, move |node| S::registry(node).ended(node, pid)));
         }
+        if is_new_entry {
+            undo::record(S::NAME, || Self::take_back(Arc::clone(node), pid, key.clone()));
+        }
         Ok(())
+    }
+
+    /// Removes an entry, unless another actor has it by now.
+    async fn take_back(node: Arc<S::Node>, pid: Pid, key: S::Key) {
+        let (now, wall_ms) = clocks();
+        S::registry(&node).apply_and_wake(&node, |state| {
+            if state.owner(&key) == Some(pid) {
+                state.withdraw(now, wall_ms, &key);
+            }
+        });
     }
 
     /// Removes this node's entry with a key. Returns whether there was one.
@@ -459,7 +488,7 @@ impl<S: RegistrySchema> ReplicatedRegistry<S> {
         has_withdrawn
     }
 
-    /// Removes all entries of this node, and refuses new ones.
+    /// Removes the entries of this node and refuses new ones, except those that outlast a drain.
     pub fn withdraw_all(&self, node: &S::Node) {
         let (now, wall_ms) = clocks();
         self.apply_and_wake(node, |state| state.withdraw_all(now, wall_ms));

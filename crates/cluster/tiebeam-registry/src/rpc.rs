@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use tiebeam_net::Service;
 use tiebeam_wire::message::{Encoding, Format};
 use tiebeam_wire::{NodeId, codec};
-use tiebeam_world::{read_lock, write_lock};
+use tiebeam_world::{read_lock, undo, write_lock};
 use tokio::sync::Semaphore;
 
 use crate::context::{NodeContext, spawn};
@@ -178,7 +178,22 @@ impl Rpc {
             }
             .boxed()
         });
-        write_lock(&self.functions().by_name).insert(function.name, entry);
+        self.insert(function.name, entry);
+    }
+
+    fn insert(&self, name: &'static str, entry: Entry) {
+        let replaced = write_lock(&self.functions().by_name).insert(name, entry);
+
+        undo::record("function", || {
+            let node = Arc::clone(&self.node);
+            async move {
+                let mut by_name = write_lock(&node.functions().by_name);
+                match replaced {
+                    Some(replaced) => by_name.insert(name, replaced),
+                    None => by_name.remove(name),
+                };
+            }
+        });
     }
 
     /// Stops offering a function. Running calls continue. Returns whether the function was offered.

@@ -17,7 +17,7 @@ use serde::de::DeserializeOwned;
 use tiebeam_actor::{CALL_TIMEOUT, CallError, ExitReason, Pid};
 use tiebeam_wire::message::Format;
 use tiebeam_wire::{NodeId, Role};
-use tiebeam_world::{lock, write_lock};
+use tiebeam_world::{lock, undo, write_lock};
 
 use self::host::{Entry, Failure, Host, Run};
 pub use self::host::{TaskHost, TasksContext};
@@ -180,6 +180,18 @@ impl RemoteTasks {
                 .group::<Host>(function.name())
                 .join(&host)?;
         }
+
+        undo::record("task function", || {
+            let node = Arc::clone(node);
+            let name = function.name();
+            async move {
+                let mut functions = write_lock(&node.tasks().functions);
+                match former {
+                    Some(former) => functions.insert(name, former),
+                    None => functions.remove(name),
+                };
+            }
+        });
         Ok(())
     }
 

@@ -4,7 +4,7 @@
 //! last reported and the current state, so that the memory for a watcher that never reads is bounded by the number of
 //! entries.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
@@ -31,12 +31,39 @@ pub struct EntryChange<T, K, V> {
 }
 
 /// Selects the topics that a watcher wants to see.
-pub type TopicFilter<T> = Box<dyn Fn(&T) -> bool + Send>;
+pub enum TopicFilter<T> {
+    /// One topic. Its watcher costs nothing when another topic changes.
+    One(T),
+    /// All topics for which the function returns true. It is asked at each change of any topic.
+    Matching(Box<dyn Fn(&T) -> bool + Send>),
+}
+
+impl<T> fmt::Debug for TopicFilter<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::One(_) => "One(..)",
+            Self::Matching(_) => "Matching(..)",
+        })
+    }
+}
+
+impl<T: RegistryKey> TopicFilter<T> {
+    fn matches(&self, topic: &T) -> bool {
+        match self {
+            Self::One(wanted) => wanted == topic,
+            Self::Matching(is_wanted) => is_wanted(topic),
+        }
+    }
+}
 
 /// Entries grouped by topic, and their watchers.
 pub struct VisibleEntries<T, K, V> {
     topics: BTreeMap<T, BTreeMap<K, Visible<V>>>,
     watchers: BTreeMap<u64, Watcher<T, K, V>>,
+    /// The watchers with [`TopicFilter::One`].
+    watchers_by_topic: BTreeMap<T, BTreeSet<u64>>,
+    /// The watchers with [`TopicFilter::Matching`].
+    watchers_of_many: BTreeSet<u64>,
     /// Numbers changes, appearances and watchers.
     serial: u64,
 }
@@ -65,7 +92,13 @@ struct Watcher<T, K, V> {
 
 impl<T, K, V> Default for VisibleEntries<T, K, V> {
     fn default() -> Self {
-        Self { topics: BTreeMap::new(), watchers: BTreeMap::new(), serial: 0 }
+        Self {
+            topics: BTreeMap::new(),
+            watchers: BTreeMap::new(),
+            watchers_by_topic: BTreeMap::new(),
+            watchers_of_many: BTreeSet::new(),
+            serial: 0,
+        }
     }
 }
 
@@ -92,8 +125,13 @@ impl<T: RegistryKey, K: RegistryKey, V: Clone + PartialEq> VisibleEntries<T, K, 
         }
 
         let is_visible = self.get(topic, key).is_some();
-        for watcher in self.watchers.values_mut().filter(|watcher| (watcher.filter)(topic)) {
-            watcher.entry_changed(serial, (topic.clone(), key.clone()), is_visible);
+        let of_topic = self.watchers_by_topic.get(topic).into_iter().flatten();
+        for id in of_topic.chain(&self.watchers_of_many) {
+            if let Some(watcher) = self.watchers.get_mut(id)
+                && watcher.filter.matches(topic)
+            {
+                watcher.entry_changed(serial, (topic.clone(), key.clone()), is_visible);
+            }
         }
     }
 
@@ -101,12 +139,21 @@ impl<T: RegistryKey, K: RegistryKey, V: Clone + PartialEq> VisibleEntries<T, K, 
     pub(crate) fn watch(&mut self, filter: TopicFilter<T>, wake: Arc<Notify>) -> u64 {
         self.serial += 1;
         let id = self.serial;
+
+        let current: Vec<_> = match &filter {
+            TopicFilter::One(topic) => {
+                self.watchers_by_topic.entry(topic.clone()).or_default().insert(id);
+                self.topics.get_key_value(topic).into_iter().collect()
+            }
+            TopicFilter::Matching(is_wanted) => {
+                self.watchers_of_many.insert(id);
+                self.topics.iter().filter(|(topic, _)| is_wanted(topic)).collect()
+            }
+        };
+
         let mut watcher =
             Watcher { filter, reported: BTreeMap::new(), changed: BTreeMap::new(), queued: BTreeMap::new(), wake };
-        for (topic, entries) in &self.topics {
-            if !(watcher.filter)(topic) {
-                continue;
-            }
+        for (topic, entries) in current {
             for key in entries.keys() {
                 self.serial += 1;
                 watcher.entry_changed(self.serial, (topic.clone(), key.clone()), true);
@@ -117,7 +164,18 @@ impl<T: RegistryKey, K: RegistryKey, V: Clone + PartialEq> VisibleEntries<T, K, 
     }
 
     pub(crate) fn unwatch(&mut self, id: u64) {
-        self.watchers.remove(&id);
+        let Some(watcher) = self.watchers.remove(&id) else { return };
+        let TopicFilter::One(topic) = watcher.filter else {
+            self.watchers_of_many.remove(&id);
+            return;
+        };
+
+        if let Some(ids) = self.watchers_by_topic.get_mut(&topic) {
+            ids.remove(&id);
+            if ids.is_empty() {
+                self.watchers_by_topic.remove(&topic);
+            }
+        }
     }
 
     /// Returns the next change for a watcher, or `None` if it has seen all.
@@ -199,6 +257,9 @@ impl<T: RegistryKey, K: RegistryKey, V> Watcher<T, K, V> {
 
 #[cfg(test)]
 mod tests {
+    use std::cell::Cell;
+    use std::cmp::Ordering;
+
     use proptest::prelude::*;
 
     use super::*;
@@ -206,7 +267,7 @@ mod tests {
     type Entries = VisibleEntries<u8, u8, u8>;
 
     fn watch(entries: &mut Entries, topics: impl Fn(&u8) -> bool + Send + 'static) -> u64 {
-        entries.watch(Box::new(topics), Arc::default())
+        entries.watch(TopicFilter::Matching(Box::new(topics)), Arc::default())
     }
 
     /// Returns all remaining changes as `topic key before after`.
@@ -224,7 +285,7 @@ mod tests {
         let mut entries = Entries::default();
         entries.set(&1, &7, Some(0));
         entries.set(&2, &7, Some(0));
-        let one = watch(&mut entries, |topic| *topic == 1);
+        let one = entries.watch(TopicFilter::One(1), Arc::default());
         let all = watch(&mut entries, |_| true);
         assert_eq!(drain_changes(&mut entries, one), ["1 7 - 0"]);
         assert_eq!(drain_changes(&mut entries, all), ["1 7 - 0", "2 7 - 0"]);
@@ -234,6 +295,54 @@ mod tests {
         assert_eq!(drain_changes(&mut entries, one), ["1 8 - 0", "1 7 0 -"]);
         assert_eq!(drain_changes(&mut entries, all), ["2 9 - 1", "1 8 - 0", "1 7 0 -"]);
         assert_eq!(drain_changes(&mut entries, all), [""; 0]);
+    }
+
+    thread_local! {
+        static COMPARISONS: Cell<usize> = const { Cell::new(0) };
+    }
+
+    /// A topic that counts how often it is compared.
+    #[derive(Clone, Eq)]
+    struct Room(u32);
+
+    impl Ord for Room {
+        fn cmp(&self, other: &Self) -> Ordering {
+            COMPARISONS.set(COMPARISONS.get() + 1);
+            self.0.cmp(&other.0)
+        }
+    }
+
+    impl PartialOrd for Room {
+        fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+            Some(self.cmp(other))
+        }
+    }
+
+    impl PartialEq for Room {
+        fn eq(&self, other: &Self) -> bool {
+            self.cmp(other).is_eq()
+        }
+    }
+
+    #[test]
+    fn change_and_new_watcher_visit_no_other_topic() {
+        let mut entries = VisibleEntries::default();
+        let mut ids = Vec::new();
+        for connection in 0..50_000 {
+            let room = Room(connection / 5);
+            entries.set(&room, &connection, Some(()));
+            ids.push(entries.watch(TopicFilter::One(room), Arc::default()));
+        }
+
+        COMPARISONS.set(0);
+        entries.set(&Room(7), &50_000, Some(()));
+        ids.push(entries.watch(TopicFilter::One(Room(7)), Arc::default()));
+        assert!(COMPARISONS.get() < 500, "{} comparisons among 10,000 rooms", COMPARISONS.get());
+
+        for id in ids {
+            entries.unwatch(id);
+        }
+        assert!(entries.watchers_by_topic.is_empty());
     }
 
     /// After a loss, a watcher must learn of it even if it didn't read in the meantime.

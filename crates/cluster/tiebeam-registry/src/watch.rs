@@ -11,7 +11,7 @@ use crate::replicated::RegistrySchema;
 use crate::visible_entries::{EntryChange, TopicFilter};
 
 /// How many watchers a registry has at most.
-pub const WATCHERS_MAX: usize = 4096;
+pub const WATCHERS_MAX: usize = 524_288;
 
 /// A change of an entry in a registry.
 pub type ChangeOf<S> =

@@ -9,7 +9,7 @@ use tiebeam_actor::{Addr, Pid, Supervisor, System};
 use tiebeam_registry::context::spawn;
 use tiebeam_registry::replicated::{ClusterRegistryError, check_name};
 use tiebeam_wire::Instant;
-use tiebeam_world::{TaskGuard, lock};
+use tiebeam_world::{TaskGuard, lock, undo};
 use tokio::sync::Notify;
 
 use crate::check::Check;
@@ -94,7 +94,17 @@ impl LocalInstances {
         spec: InstanceSpec,
         lifetime: Lifetime,
     ) -> Result<u64, RegisterError> {
-        self.put(node, spec, lifetime, None)
+        let service = spec.service.clone();
+        let id = spec.id.clone();
+        let serial = self.put(node, spec, lifetime, None)?;
+
+        undo::record("service instance", || {
+            let node = Arc::clone(node);
+            async move {
+                node.local_instances().remove(&*node, &service, &id, Some(serial));
+            }
+        });
+        Ok(serial)
     }
 
     /// Replaces an instance that a [`Registration`](super::Registration) keeps registered.

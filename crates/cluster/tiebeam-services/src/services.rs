@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tiebeam_actor::{Actor, Addr, Handler};
+use tiebeam_registry::visible_entries::TopicFilter;
 use tiebeam_registry::watch::{ChangeOf, MonitorHandle, RegistryWatch, WatchError};
 
 use crate::balancer::Policy;
@@ -142,10 +143,10 @@ impl Services {
     /// Subscribes to the changes of a service.
     ///
     /// # Errors
-    /// [`WatchError::TooMany`] if this node already has 4,096 monitors and streams of services.
+    /// [`WatchError::TooMany`] if this node already has 524,288 monitors and streams of services.
     pub fn events(&self, service: &str) -> Result<ServiceEvents, WatchError> {
         let name = service.to_owned();
-        Ok(ServiceEvents { watch: RegistryWatch::new(&self.node, Box::new(move |other: &String| *other == name))? })
+        Ok(ServiceEvents { watch: RegistryWatch::new(&self.node, TopicFilter::One(name))? })
     }
 
     /// Sends the changes of a service to an actor of this node, as messages, until the actor ends.

@@ -8,7 +8,7 @@ use tiebeam_subsystem::{Subtree, uninterrupted};
 use tiebeam_topics::consumer::{ConsumerConfig, ConsumerHostArgs, ConsumerSpec};
 use tiebeam_topics::internal::InternalGroup;
 use tiebeam_wire::GroupId;
-use tiebeam_world::lock;
+use tiebeam_world::{lock, undo};
 
 use crate::hosted_partition::HostedPartition;
 
@@ -71,10 +71,20 @@ impl Consumers {
             state.specs.push(spec.clone());
             state.partitions.values().filter(|partition| *partition.name.topic == *spec.topic).cloned().collect()
         };
+        undo::record("consumer", || self.clone().remove(spec.clone()));
+
         for partition in partitions {
             self.start(&spec, &partition).await?;
         }
         Ok(())
+    }
+
+    /// Stops a consumer beside all partitions, and forgets it.
+    async fn remove(self, spec: ConsumerSpec) {
+        self.state().specs.retain(|other| (&other.name, &other.topic) != (&spec.name, &spec.topic));
+        for partition in self.partitions_where(|topic| topic == spec.topic) {
+            self.supervisor.remove(&child_id(&spec, &partition)).await;
+        }
     }
 
     /// Starts the consumers of a partition that this node holds, unless they run.

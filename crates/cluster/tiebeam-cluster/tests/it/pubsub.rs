@@ -1,14 +1,16 @@
 //! Tests publishing and subscribing to topics.
 
 use serde::{Deserialize, Deserializer, Serialize};
-use tiebeam_actor::ExitReason;
+use tiebeam_actor::{Actor, Ctx, ExitReason, Handler};
 use tiebeam_cluster::Service;
-use tiebeam_cluster::pubsub::{Published, Subscriber, Topic};
+use tiebeam_cluster::pubsub::{Missed, Published, Subscriber, Topic};
 use tiebeam_net::{Endpoint, Lane, Reason};
 use tiebeam_wire::Role;
+use tokio::sync::{mpsc, oneshot};
 
 use crate::host::{Host, WAIT, all_joined, net, soon};
 use crate::recorder::{Record, spawn_recorder};
+use crate::split::Pair;
 
 fn news(host: &Host) -> Topic<Record> {
     host.cluster.pubsub().topic("news")
@@ -152,4 +154,130 @@ async fn malformed_frame_or_forged_sender_closes_the_connection() {
             assert_eq!(soon("the end of the connection", peer.closed()).await.reason, Reason::Protocol);
         }
     }
+}
+
+/// Returns the next message as its number, or the notice of a gap as its topic.
+async fn receive(subscriber: &mut Subscriber<Record>) -> Result<u64, String> {
+    let received = soon("a message or a gap", subscriber.recv()).await.unwrap();
+    received.map(|record| record.0).map_err(|missed| missed.topic)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn node_that_drains_keeps_its_subscriptions_and_takes_new_ones() {
+    let (one, two) = pair().await;
+    let mut before = news(&two).stream(10_000).unwrap();
+    wait_for_subscribed_nodes(&one, 1).await;
+
+    two.cluster.drain();
+    let _after = two.cluster.pubsub().topic::<Record>("sport").stream(1).unwrap();
+    // Changes arrive in order, so the drain is known by then.
+    let sport = one.cluster.pubsub().topic::<Record>("sport");
+    WAIT.until_true("the later subscription to be known", || sport.publish(&Record(0)).nodes == 1).await;
+
+    assert_eq!(news(&one).publish(&Record(7)).nodes, 1);
+    read_from(&mut before, 7).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn stream_reports_an_overflow_and_another_type_once_each() {
+    let one = Host::core(1, &[]).await;
+    let mut slow = news(&one).stream(2).unwrap();
+    news(&one).publish(&Record(0));
+    assert_eq!(receive(&mut slow).await, Ok(0));
+
+    for number in 1..=5 {
+        news(&one).publish(&Record(number));
+    }
+    assert_eq!(receive(&mut slow).await, Err("news".to_owned()));
+    assert_eq!((receive(&mut slow).await, receive(&mut slow).await), (Ok(4), Ok(5)));
+
+    one.cluster.pubsub().topic::<String>("news").publish(&"x".to_owned());
+    news(&one).publish(&Record(6));
+    assert_eq!((receive(&mut slow).await, receive(&mut slow).await), (Err("news".to_owned()), Ok(6)));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_subscription_that_other_nodes_did_not_know_from_its_start_has_a_gap() {
+    let (_one, two) = pair().await;
+    let mut first = news(&two).stream(10).unwrap();
+    // Now the gap of the other node's arrival is over, too.
+    assert_eq!(receive(&mut first).await, Err("news".to_owned()));
+
+    let sport = two.cluster.pubsub().topic::<Record>("sport");
+    let mut subscribers = [sport.stream(10).unwrap(), sport.stream(10).unwrap()];
+    for subscriber in &mut subscribers {
+        assert_eq!(receive(subscriber).await, Err("sport".to_owned()));
+    }
+}
+
+/// A subscriber that reads the current state at the last notice gets all later messages.
+#[tokio::test(flavor = "multi_thread")]
+async fn split_is_reported_when_it_begins_and_when_messages_flow_again() {
+    let pair = Pair::start().await;
+    let mut subscriber = news(&pair.two).stream(10).unwrap();
+    // The other node may have published before it knew of the subscription.
+    assert_eq!(receive(&mut subscriber).await, Err("news".to_owned()));
+
+    pair.cut().await;
+    assert_eq!(receive(&mut subscriber).await, Err("news".to_owned()));
+    assert_eq!(news(&pair.one).publish(&Record(1)).nodes, 0);
+
+    pair.heal().await;
+    assert_eq!(receive(&mut subscriber).await, Err("news".to_owned()));
+    wait_for_subscribed_nodes(&pair.one, 1).await;
+    news(&pair.one).publish(&Record(2));
+    read_from(&mut subscriber, 2).await;
+}
+
+/// Reports what it handles, and waits at its first message.
+struct Slow {
+    handled: mpsc::UnboundedSender<String>,
+    gate: Option<oneshot::Receiver<()>>,
+}
+
+impl Actor for Slow {
+    type Args = Self;
+
+    async fn init(slow: Self, _: &mut Ctx<Self>) -> Result<Self, ExitReason> {
+        Ok(slow)
+    }
+}
+
+impl Handler<Record> for Slow {
+    type Reply = ();
+
+    async fn handle(&mut self, Record(number): Record, _: &mut Ctx<Self>) {
+        self.handled.send(number.to_string()).unwrap();
+        if let Some(gate) = self.gate.take() {
+            gate.await.unwrap();
+        }
+    }
+}
+
+impl Handler<Missed> for Slow {
+    type Reply = ();
+
+    async fn handle(&mut self, missed: Missed, _: &mut Ctx<Self>) {
+        self.handled.send(format!("missed {}", missed.topic)).unwrap();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn actor_with_a_full_mailbox_learns_of_the_gap_when_it_has_room() {
+    let one = Host::core(1, &[]).await;
+    let (handled, mut log) = mpsc::unbounded_channel();
+    let (open, gate) = oneshot::channel();
+    let starter = one.system.starter().mailbox_messages_max(2);
+    let slow = starter.spawn::<Slow>(Slow { handled, gate: Some(gate) }).await.unwrap();
+    news(&one).subscribe(&slow).unwrap().monitor(&slow);
+
+    news(&one).publish(&Record(0));
+    assert_eq!(log.recv().await.unwrap(), "0");
+    let accepted = (1..).take_while(|number| news(&one).publish(&Record(*number)).here == 1).count();
+
+    open.send(()).unwrap();
+    for number in 1..=accepted {
+        assert_eq!(log.recv().await.unwrap(), number.to_string());
+    }
+    assert_eq!(soon("the notice", log.recv()).await.unwrap(), "missed news");
 }

@@ -11,7 +11,7 @@ use crate::leases::Fence;
 /// How long the ring must assign a shard to another node before it is handed over, since nodes often return.
 const HANDOVER_DELAY: Duration = Duration::from_secs(1);
 /// How long the actors of a shard that is handed over may take to end before they are killed.
-const DRAIN_MAX: Duration = Duration::from_secs(5);
+pub(crate) const DRAIN_MAX: Duration = Duration::from_secs(5);
 /// How long messages wait for a shard that another host holds before they are redirected to it.
 const REDIRECT_AFTER: Duration = Duration::from_millis(500);
 /// How long a shard without actors is held.
@@ -140,6 +140,8 @@ enum Slot<P> {
     Running {
         pid: Pid,
         used: Instant,
+        /// How many messages the actor had handled at the last look for idle actors.
+        handled: u64,
     },
     /// The actor was asked to end. Messages that arrive now wait for its next activation.
     Stopping {
@@ -202,7 +204,7 @@ impl<P: PendingMessage> ActivationManager<P> {
         let activation = ActivationId { shard, fence: held.fence, key: key.to_owned() };
 
         match held.slots.get_mut(key) {
-            Some(Slot::Running { pid, used }) => {
+            Some(Slot::Running { pid, used, .. }) => {
                 *used = now;
                 let pid = *pid;
                 self.outputs.push_back(Output::Deliver { activation, pid, message });
@@ -295,7 +297,7 @@ impl<P: PendingMessage> ActivationManager<P> {
 
         match started {
             Ok(pid) => {
-                *slot = Slot::Running { pid, used: now };
+                *slot = Slot::Running { pid, used: now, handled: 0 };
                 for message in waiting {
                     self.outputs.push_back(Output::Deliver { activation: activation.clone(), pid, message });
                 }
@@ -393,6 +395,26 @@ impl<P: PendingMessage> ActivationManager<P> {
                     self.outputs.push_back(Output::Release(shard));
                 }
                 _ => self.start_handover(now, shard),
+            }
+        }
+    }
+
+    /// Counts the actors as used that have handled a message since the last look for idle ones, if the next look is
+    /// due. Published values, broadcasts and messages to an actor's address don't pass through the manager.
+    pub(crate) fn note_activity(&mut self, now: Instant, handled_by: impl Fn(Pid) -> Option<u64>) {
+        if now < self.idle_check_at {
+            return;
+        }
+
+        for shard in self.shards.values_mut() {
+            let Shard::Held(held) = shard else { continue };
+            for slot in held.slots.values_mut() {
+                if let Slot::Running { pid, used, handled } = slot
+                    && let Some(handled_now) = handled_by(*pid).filter(|count| count > handled)
+                {
+                    *handled = handled_now;
+                    *used = now;
+                }
             }
         }
     }

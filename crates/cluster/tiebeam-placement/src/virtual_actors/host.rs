@@ -19,15 +19,17 @@ use tiebeam_world::{TaskGuard, lock, read_lock, write_lock};
 use tokio::sync::Notify;
 
 pub(super) use self::moves::receive_state;
-use super::activation_manager::{ActivationId, ActivationManager, Output, PendingMessage, RejectReason, Rules};
+use super::activation_manager::{
+    ActivationId, ActivationManager, DRAIN_MAX, Output, PendingMessage, RejectReason, Rules,
+};
 use super::gateway::{Gateway, MAILBOX_MESSAGES_MAX, Mode, Refusal};
 use super::handover::{HANDOVER_TIME_MAX, Handover};
 use super::ring::{HashRing, SHARDS, shard_of};
 use super::{Activation, HostError, SCOPE};
 use crate::leases::{Claim, ClaimState, LeaseError, LeasesContext};
 
-/// How long a node that leaves waits until its actors have ended.
-const LEAVE_MAX: Duration = Duration::from_secs(2);
+/// How long a node that leaves waits for its actors after their own time is over.
+const LEAVE_MARGIN: Duration = Duration::from_secs(2);
 /// The delay before a lease is requested again that could not be requested at all.
 const CLAIM_RETRY_DELAY: Duration = Duration::from_millis(200);
 
@@ -179,6 +181,10 @@ pub(super) async fn open(
     lock(&host.tasks).extend(tasks);
     tracing::debug!(kind, "hosting a kind of virtual actors");
 
+    tiebeam_world::undo::record("virtual actors", || {
+        let node = Arc::clone(node);
+        async move { close_in_time(&node, &host).await }
+    });
     Ok(())
 }
 
@@ -218,34 +224,31 @@ pub(super) async fn stop_receiving(node: &Arc<dyn VirtualActorsContext>) {
     join_all(hosts.iter().map(|host| host.stop_receiving())).await;
 }
 
-/// Stops hosting the kinds that hand over their states, and reports the states that haven't moved in time.
-pub(super) async fn hand_over_all(node: &Arc<dyn VirtualActorsContext>) {
-    let hand_over = |host: Arc<KindHost>| async move {
-        if tiebeam_world::timeout(LEAVE_MAX + HANDOVER_TIME_MAX, close(node, host.kind)).await.is_err() {
-            let keys = lock(&host.state).manager.keys();
-            for key in keys {
-                host.report_lost(node, &key, "its node has stopped before the handover ended");
-            }
-            lock(&host.tasks).clear();
-            write_lock(&node.virtual_actors().hosts).remove(host.kind);
-        }
-    };
-    let mut hosts = node.virtual_actors().all();
-    hosts.retain(|host| host.handover.is_some());
-    join_all(hosts.into_iter().map(hand_over)).await;
-}
-
-/// Shuts down all virtual actors of a node that leaves and releases their shards. Waits for at most 2 s, and longer
-/// if states are handed over.
+/// Shuts down all virtual actors of a node that leaves, and releases their shards. The actors have as much time as when
+/// their shard moves: 5 s to end, or 10 s to hand over their states.
 pub fn close_all(node: &Arc<dyn VirtualActorsContext>) -> BoxFuture<'_, ()> {
     Box::pin(async move {
-        hand_over_all(node).await;
         let hosts = node.virtual_actors().all();
-        let closed = join_all(hosts.iter().map(|host| close(node, host.kind)));
-        if tiebeam_world::timeout(LEAVE_MAX, closed).await.is_err() {
-            tracing::warn!(node = %node.me().node, "node leaves before all virtual actors have ended");
-        }
+        join_all(hosts.iter().map(|host| close_in_time(node, host))).await;
     })
+}
+
+/// Stops hosting a kind, and gives up on actors that don't end in time.
+async fn close_in_time(node: &Arc<dyn VirtualActorsContext>, host: &Arc<KindHost>) {
+    let limit = if host.handover.is_some() { HANDOVER_TIME_MAX } else { DRAIN_MAX } + LEAVE_MARGIN;
+    if tiebeam_world::timeout(limit, close(node, host.kind)).await.is_ok() {
+        return;
+    }
+
+    tracing::warn!(kind = host.kind, ?limit, "node leaves before all virtual actors have ended");
+    if host.handover.is_some() {
+        let keys = lock(&host.state).manager.keys();
+        for key in keys {
+            host.report_lost(node, &key, "its node has stopped before the handover ended");
+        }
+    }
+    lock(&host.tasks).clear();
+    write_lock(&node.virtual_actors().hosts).remove(host.kind);
 }
 
 /// Ends the gateway of a node that has left. While connections exist, it must tell callers to try another node.
@@ -508,7 +511,9 @@ async fn watch_hosts(node: Arc<dyn VirtualActorsContext>, host: Arc<KindHost>, m
 async fn run(node: Arc<dyn VirtualActorsContext>, host: Arc<KindHost>) {
     loop {
         let deadline = host.apply(&node, |state| {
-            state.manager.handle_timeout(tiebeam_world::now());
+            let now = tiebeam_world::now();
+            state.manager.note_activity(now, |pid| node.system().process_info(pid).map(|info| info.handled));
+            state.manager.handle_timeout(now);
             state.manager.deadline()
         });
         tokio::select! {
