@@ -50,8 +50,11 @@ pub trait Application: Send + Sync + 'static {
     }
 
     /// Starts everything else that the application runs on this node, under [`Handle::supervise`], and returns once it
-    /// is ready. `settings` is its section of the configuration. After an error this is called again, so a repeated
-    /// start must do no harm. Children of the earlier attempt keep running, and to supervise them again has no effect.
+    /// is ready. `settings` is its section of the configuration.
+    ///
+    /// After an error or a panic, the node undoes what this function has registered, and calls it again. That covers
+    /// children, actors that it has started with a name, background tasks, consumers, hosted kinds, offers, functions,
+    /// services, names, memberships, presence and subscriptions. Stored data, such as a topic that it has created, stays.
     fn start(&self, handle: Handle, settings: toml::Table) -> BoxFuture<'static, Result<(), AppError>>;
 
     /// Returns the application's report as JSON, if it has one on this node. Default: none.

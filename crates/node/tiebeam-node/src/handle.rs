@@ -18,6 +18,7 @@ use tiebeam_shared_data::SharedData;
 use tiebeam_subsystem::{Branch, Context, Subtree, Tree};
 use tiebeam_telemetry::Telemetry;
 use tiebeam_telemetry::alerts::Alerts;
+use tiebeam_world::undo;
 use tokio::sync::OnceCell;
 
 use crate::tasks::{BackgroundSection, Tasks};
@@ -193,6 +194,10 @@ impl Handle {
     /// # Errors
     /// Returns [`ChildError`], for instance if another child has the same id.
     pub async fn supervise(&self, child: ChildSpec) -> Result<(), ChildError> {
-        self.supervisor.add(child).await
+        let id = child.id().to_owned();
+        self.supervisor.add(child).await?;
+
+        undo::record("child", || self.supervisor.remove(&id));
+        Ok(())
     }
 }

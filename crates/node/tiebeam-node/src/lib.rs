@@ -75,6 +75,7 @@ mod memory_guard;
 #[cfg(all(feature = "durable", any(test, not(feature = "node"))))]
 mod missing_bindings;
 mod node;
+mod node_ctx;
 mod own_keys;
 pub mod pipelines;
 mod probes;
@@ -90,6 +91,7 @@ mod subsystems;
 pub mod tasks;
 pub mod telemetry;
 mod temporary_dir;
+mod test_cluster;
 mod tier;
 mod tier_file;
 #[cfg(feature = "durable")]
@@ -121,10 +123,12 @@ pub use join_tokens::FIRST_ASSIGNED_ID;
 #[doc(hidden)]
 pub use node::Simulated;
 pub use node::{Node, start_with_config};
+pub use node_ctx::NodeCtx;
 pub use process::disable_huge_pages;
 pub use program::ProgramError;
 pub use program_metrics::collect_metrics;
 pub use telemetry::section::{LogFormat, LogSection};
+pub use test_cluster::TestCluster;
 pub use tiebeam_telemetry::alerts;
 #[cfg(feature = "durable")]
 pub use tiebeam_workflow_host::api_counts;

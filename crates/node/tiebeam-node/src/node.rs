@@ -52,6 +52,8 @@ use crate::temporary_dir::TemporaryDir;
 pub struct Node {
     /// Boxed, since it would add kilobytes to each future that holds the node.
     handle: Box<Handle>,
+    /// The copy that actors reach through their context. Their system holds it weakly.
+    _handle_of_actors: Arc<Handle>,
     /// Owns the subsystems, and answers the admin API from them.
     pub(crate) backend: Arc<AdminBackend>,
     /// The configuration in use.
@@ -275,9 +277,12 @@ impl Node {
     /// Stops the node gracefully. It first hands the instances of deployments over to other nodes.
     /// It leaves groups, names, presence and services, and continues to serve for
     /// the time `node.drain_ms`. Then it drains its
-    /// [tasks](Handle::tasks), lets its listeners finish their answers, and stops its supervision tree in reverse
-    /// order of the start, the replicated groups, and the connections. The other nodes are informed. Afterwards the
-    /// ports and the data directory are free, even if handles of the node still exist.
+    /// [tasks](Handle::tasks), and lets its listeners finish their answers.
+    ///
+    /// Your actors end next, while everything that their `terminate` may use still works: first virtual actors and
+    /// singletons, then the supervision tree in reverse order of the start. The replicated groups and the connections
+    /// follow, and the other nodes are informed. Afterwards the ports and the data directory are free, even if handles
+    /// of the node still exist.
     ///
     /// If a call of a core's disk hangs for 20 s, the core only closes its connections, and its directory stays locked.
     ///
@@ -285,6 +290,24 @@ impl Node {
     /// node's system starts no more.
     pub fn stop(self) -> BoxFuture<'static, ()> {
         Box::pin(self.stop_all())
+    }
+
+    /// Ends the node as the death of its process would, as far as that is possible within a process that goes on: no
+    /// actor gets to clean up, and nothing is handed over or saved. The caller must have cut its network.
+    pub(crate) async fn crash(self) {
+        self.kill_actors();
+
+        // These only free the files and the port.
+        if let Some(replicas) = &self.backend.subsystems().replicas {
+            replicas.stop().await;
+        }
+        self.handle.cluster().shutdown().await;
+    }
+
+    /// Kills all processes of the node, and starts no more.
+    pub(crate) fn kill_actors(&self) {
+        tiebeam_actor::kill_all(self.handle.system());
+        self.tree.0.close();
     }
 
     /// Each step logs a debug line before it begins. So the last line names the step in which a stop hangs.
@@ -346,10 +369,14 @@ impl Node {
         self.backend.finish_answers().await;
     }
 
-    /// Stops the supervision tree, saves what is only in memory, and stops the replicas, which store the last events.
+    /// Ends the actors, saves what is only in memory, and stops the replicas, which store the last events.
     async fn stop_subsystems(&self) {
         let subsystems = self.backend.subsystems();
         let last_export = subsystems.export.last();
+
+        tracing::debug!(node = %self.handle.cluster().node(), "stop: ending virtual actors and singletons");
+        // First, since they may need any part of the tree to save their states.
+        self.handle.cluster().virtual_actors().hand_over_all().await;
 
         tracing::debug!(node = %self.handle.cluster().node(), "stop: stopping the supervision tree");
         self.tree.0.stop().await;
@@ -359,10 +386,6 @@ impl Node {
 
         tracing::debug!(node = %self.handle.cluster().node(), "stop: exporting the last metrics and spans");
         last_export.await;
-
-        tracing::debug!(node = %self.handle.cluster().node(), "stop: handing over the virtual actors");
-        // Before the events close, so that a lost state is recorded.
-        self.handle.cluster().virtual_actors().hand_over_all().await;
 
         tracing::debug!(node = %self.handle.cluster().node(), "stop: storing the last events");
         self.life_cycle.record_stopped();

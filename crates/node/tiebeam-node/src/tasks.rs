@@ -232,6 +232,13 @@ impl Tasks {
         let task = task.await.map_err(SpawnTaskError::Start)?;
         // An error means that the task was killed at once, which its result reports.
         let _ = is_listed.await;
+
+        let pid = task.pid();
+        tiebeam_world::undo::record("background task", || {
+            let tasks = self.clone();
+            // An error means that the task has ended already, or ends at its next await.
+            async move { drop(tasks.cancel(pid).await) }
+        });
         Ok(BackgroundTask(task))
     }
 

@@ -218,12 +218,14 @@ pub(super) async fn compose(
     let serving = Serving::supervise(machine, &foundation, &running).await?;
 
     tracing::debug!(node = %config.id(), "start: starting the supervision tree");
+    let handle_of_actors = tiebeam_actor::set_owner(handle.system(), handle.clone());
     let life_cycle = LifeCycle::start(&handle.context, serving.claim.as_ref());
     tree.0.start().await.map_err(StartError::Root)?;
     log_start(config, &cluster, &serving);
 
     Ok(Node {
         handle: Box::new(handle),
+        _handle_of_actors: handle_of_actors,
         backend,
         config: running,
         tree,

@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
+use tiebeam_actor::current_actor;
 use tiebeam_subsystem::{Branch, Subsystem, Subtree, Tree, Unready, task};
+use tiebeam_world::undo::UndoLog;
 use tiebeam_world::{error_chain, lock};
 
 use crate::app::Application;
@@ -26,6 +28,8 @@ struct App {
     handle: Handle,
     settings: toml::Table,
     progress: Mutex<Progress>,
+    /// What the current attempt to start has registered.
+    registered: UndoLog,
 }
 
 enum Progress {
@@ -56,7 +60,7 @@ impl Apps {
             });
             let handle = handle.clone();
             let progress = Mutex::new(Progress::Starting);
-            running.push(Arc::new(App { application, handle, settings, progress }));
+            running.push(Arc::new(App { application, handle, settings, progress, registered: UndoLog::default() }));
         }
 
         // The program's own children may use the applications, so they stop first.
@@ -135,15 +139,23 @@ impl App {
         let name = self.application.name();
         let mut retry = Retry::default();
         while !matches!(*lock(&self.progress), Progress::Started) {
+            // An attempt that has panicked or was killed has left its registrations.
+            self.registered.undo().await;
+
+            let starter = current_actor();
             let attempt = async { self.application.start(self.handle.clone(), self.settings.clone()).await };
+            let attempt = self.registered.record_during(move || current_actor() == starter, attempt);
+            // Children that other tasks of the application have added are still there.
             match self.handle.supervisor.repeat(attempt).await {
                 Ok(()) => {
+                    self.registered.keep();
                     tracing::info!(app = name, "application started");
                     *lock(&self.progress) = Progress::Started;
                 }
                 Err(error) => {
                     tracing::warn!(app = name, error = &*error, "application did not start, trying again");
                     *lock(&self.progress) = Progress::Failed(error_chain(&*error));
+                    self.registered.undo().await;
                     retry.pause().await;
                 }
             }
