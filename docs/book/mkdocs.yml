@@ -59,6 +59,7 @@ nav:
       - In Rust:
           - guides/actors.md
           - guides/clusters.md
+          - guides/broadcasts.md
           - guides/durable-actors.md
           - guides/programs.md
           - guides/workflows-in-rust.md

@@ -25,6 +25,8 @@
 #![doc = concat!("[another]: ", env!("TIEBEAM_MANUAL"), "guides/crdts-and-gossip.md")]
 
 #[doc(inline)]
+pub use tiebeam_node::TestCluster;
+#[doc(inline)]
 pub use tiebeam_node::cluster::{
     Cluster, ClusterRegistryError, Link, LinkState, Member, MemberEvent, MemberEvents, MonitorHandle, NodeEvent,
     NodeInfo, PeerIdentity, Reach, Readiness, RefusedClone, RequestError, Service, WatchError,

@@ -208,6 +208,7 @@ pub mod admin;
 pub mod bridge;
 #[cfg(feature = "cluster")]
 pub mod cache;
+mod clone_probe;
 #[cfg(feature = "cluster")]
 pub mod cluster;
 #[cfg(feature = "cluster")]
@@ -353,7 +354,8 @@ pub use tiebeam_guard as guard;
 ///   actor's [`MessageTable`] and is part of the wire format: never reuse it for another method, and give a method a
 ///   new tag when its arguments change. The arguments and the reply must implement serde's traits. Calls from other
 ///   nodes to methods without a tag fail with [`CallError::Incompatible`].
-/// - `#[info]` marks the method that receives each [`Info`].
+/// - `#[info]` marks a method that receives what the runtime sends, and its one argument says what: each [`Info`], the
+///   values of a type that is published, or events such as those of presence. An actor has one such method for each type.
 /// - `terminate`, `hibernate` and `format_status` are recognized by name. `terminate` takes the reason, `ctx`, both or
 ///   neither.
 /// - All other methods are left alone.
@@ -366,8 +368,9 @@ pub use tiebeam_guard as guard;
 /// The methods remain ordinary methods, which can call each other and can be tested without an actor. The macro adds,
 /// in the same scope:
 ///
-/// - a tuple struct for each message, named after the actor and the method, as in `HelplineNext(pub String)`;
-/// - `impl Actor for Helpline`, and [`Handler`] or [`Deferred`] for each message;
+/// - a tuple struct for each message, named after the actor and the method, as in `HelplineNext(pub String)`.
+///   A process group can broadcast that of a cast, if its arguments are `Clone` and the actor isn't generic;
+/// - `impl Actor for Helpline`, and [`Handler`] or [`Deferred`] for each message and each type of an `#[info]` method;
 /// - the trait `HelplineClient`, implemented for [`Addr<Helpline>`](Addr) and
 ///   [`NamedAddr<Helpline>`](actors::NamedAddr). Import it where you call the actor from another module. Its methods
 ///   return [`Call`] and [`Cast`] without boxing;
@@ -554,7 +557,8 @@ pub use tiebeam_macros::workflow;
 #[cfg(feature = "cluster")]
 #[doc(inline)]
 pub use tiebeam_node::{
-    AdminConnectorError, AppError, Node, NodeBuilder, ProgramError, ReloadError, StartError, collect_metrics, telemetry,
+    AdminConnectorError, AppError, Node, NodeBuilder, NodeCtx, ProgramError, ReloadError, StartError, collect_metrics,
+    telemetry,
 };
 #[cfg(feature = "durable")]
 #[doc(inline)]
@@ -707,24 +711,22 @@ pub use tiebeam_actor::Ctx;
 pub use tiebeam_node::Application;
 /// Leads from a running [`Node`] to its actors, keys, topics and workflows.
 ///
-/// [`Node::handle`] returns it. Pass a clone to the actors and tasks that need the cluster:
+/// [`Node::handle`] returns it. Pass a clone to the tasks that need the cluster. An actor gets it from its context:
 ///
 /// ```
-/// use tiebeam::{ChildSpec, Handle, Node};
+/// use tiebeam::prelude::*;
 ///
-/// struct Greeter {
-///     node: Handle,
-/// }
+/// struct Greeter;
 ///
 /// #[tiebeam::actor]
 /// impl Greeter {
-///     fn init(node: Handle) -> Self {
-///         Self { node }
+///     fn init() -> Self {
+///         Self
 ///     }
 ///
 ///     #[call]
-///     async fn greet(&mut self, name: String) -> tiebeam::Result<()> {
-///         self.node.kv().put("last-guest", name).await?;
+///     async fn greet(&mut self, name: String, ctx: &mut Ctx<Self>) -> tiebeam::Result<()> {
+///         ctx.node().kv().put("last-guest", name).await?;
 ///         Ok(())
 ///     }
 /// }
@@ -732,9 +734,8 @@ pub use tiebeam_node::Application;
 /// #[tokio::main]
 /// async fn main() -> tiebeam::Result<()> {
 ///     let node = Node::builder().in_memory().start().await?;
-///     let handle = node.handle().clone();
-///     let child = ChildSpec::new("greeter", move |starter| {
-///         starter.named("greeter").spawn::<Greeter>(handle.clone())
+///     let child = ChildSpec::new("greeter", |starter| {
+///         starter.named("greeter").spawn::<Greeter>(())
 ///     });
 ///     node.handle().supervise(child).await?;
 ///
@@ -791,6 +792,7 @@ pub mod __private {
     pub use tiebeam_node::workflow::typed::box_workflow;
 
     pub use crate::__with_node as with_node;
+    pub use crate::clone_probe::{CloneProbe, NotClone};
     pub use crate::init::InitError;
     pub use crate::protocol::{Entries, MessageOf, Serves, try_now};
 }
@@ -834,6 +836,9 @@ mod pages {
 
     #[doc = include_str!(concat!(env!("CARGO_WORKSPACE_DIR"), "docs/guides/clusters.md"))]
     mod clusters {}
+
+    #[doc = include_str!(concat!(env!("CARGO_WORKSPACE_DIR"), "docs/guides/broadcasts.md"))]
+    mod broadcasts {}
 
     #[doc = include_str!(concat!(env!("CARGO_WORKSPACE_DIR"), "docs/guides/crdts-and-gossip.md"))]
     mod crdts_and_gossip {}

@@ -18,7 +18,7 @@
 pub use crate::{Addr, ChildSpec, Ctx, ExitReason, Info, ReplyTo, Strategy, Supervisor, SupervisorSpec, System};
 #[cfg(feature = "cluster")]
 #[doc(no_inline)]
-pub use crate::{Application, Handle, Node};
+pub use crate::{Application, Handle, Node, NodeCtx};
 #[cfg(feature = "durable")]
 #[doc(no_inline)]
 pub use crate::{

@@ -98,7 +98,7 @@ impl Actor {
         for item in &mut block.items {
             let ImplItem::Fn(function) = item else { continue };
             let read = match take_marker(&mut function.attrs) {
-                Ok(Some(Marker::Info)) => hooks.read_info(&function.sig, &owner),
+                Ok(Some(Marker::Info)) => hooks.read_info(&function.attrs, &function.sig, &owner),
                 Ok(Some(marker)) => {
                     Method::read(marker, &function.attrs, &function.sig, &owner).map(|method| methods.push(method))
                 }
@@ -152,6 +152,7 @@ impl Actor {
         });
         let client = (!self.methods.is_empty()).then(|| client::client(&owner, &self.methods, addresses));
         let hooks = self.hooks.expand();
+        let receivers = self.hooks.handlers(actor, &block.generics);
         quote! {
             #(#structs)*
 
@@ -162,6 +163,7 @@ impl Actor {
             }
 
             #(#handlers)*
+            #receivers
             #client
         }
     }

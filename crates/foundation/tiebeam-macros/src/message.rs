@@ -4,7 +4,7 @@ use proc_macro2::{Span, TokenStream};
 use quote::{format_ident, quote, quote_spanned};
 use syn::{Generics, Ident, Index, Type, Visibility};
 
-use crate::method::{Method, ReplyMode};
+use crate::method::{Kind, Method, ReplyMode};
 use crate::signature::Parameter;
 
 /// The actor or protocol to which the messages belong.
@@ -99,6 +99,7 @@ impl Owner<'_> {
         };
 
         let lint_allowances = lint_allowances();
+        let broadcastable = (matches!(method.kind, Kind::Cast) && !is_generic).then(|| self.broadcastable(method));
         quote! {
             #(#cfgs)*
             #[doc = #summary]
@@ -106,6 +107,57 @@ impl Owner<'_> {
             #lint_allowances
             #serde
             #vis struct #name #generics #fields #clause;
+
+            #broadcastable
+        }
+    }
+
+    /// Lets a process group broadcast a cast whose arguments can be cloned.
+    ///
+    /// A program may implement `Clone` for the message by hand, which makes it `Broadcastable` too. A second
+    /// implementation of either trait would break that program, so this one then goes to an unused type.
+    fn broadcastable(&self, method: &Method) -> TokenStream {
+        let name = self.message_name(method);
+        let (_, types) = method.fields();
+        let cfgs = &method.cfgs;
+        let indexes: Vec<_> = (0..types.len()).map(Index::from).collect();
+        let lint_allowances = lint_allowances();
+
+        // Without `for`, a bound that doesn't hold for a concrete type is an error (rust-lang/rust#48214).
+        let items = quote! {
+            use ::tiebeam::__private::NotClone as _;
+
+            struct __IsClone<const YES: bool>;
+            struct __Unused(#(#types),*);
+
+            trait __Choose {
+                type Implementor;
+            }
+            impl __Choose for __IsClone<false> {
+                type Implementor = #name;
+            }
+            impl __Choose for __IsClone<true> {
+                type Implementor = __Unused;
+            }
+
+            #[automatically_derived]
+            impl ::tiebeam::cluster::groups::Broadcastable
+                for <__IsClone<{ ::tiebeam::__private::CloneProbe::<#name>::IS_CLONE }> as __Choose>::Implementor
+            where
+                #(for<'__any> #types: ::core::clone::Clone,)*
+            {
+                fn copy_for_member(&self) -> Self {
+                    Self { #(#indexes: ::core::clone::Clone::clone(&self.#indexes)),* }
+                }
+            }
+        };
+
+        quote! {
+            ::tiebeam::__private::with_node! {
+                #(#cfgs)*
+                #lint_allowances
+                const _: () = { #items };
+            }
         }
     }
 }

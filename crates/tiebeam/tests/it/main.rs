@@ -17,6 +17,8 @@ mod getting_started;
 #[cfg(feature = "node")]
 mod hash_order;
 #[cfg(feature = "node")]
+mod live;
+#[cfg(feature = "node")]
 mod one_error;
 #[cfg(feature = "node")]
 mod one_way;
@@ -27,6 +29,8 @@ mod release_51780a2;
 mod release_f10d5a0;
 mod released_programs;
 mod shapes;
+#[cfg(feature = "node")]
+mod test_cluster;
 #[cfg(feature = "node")]
 mod upgraded_programs;
 #[cfg(feature = "node")]

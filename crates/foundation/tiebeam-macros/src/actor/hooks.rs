@@ -2,7 +2,7 @@
 
 use proc_macro2::{Span, TokenStream};
 use quote::{ToTokens, quote, quote_spanned};
-use syn::{Error, Ident, Result, ReturnType, Signature, Type};
+use syn::{Attribute, Error, Generics, Ident, Result, ReturnType, Signature, Type};
 
 use crate::actor::name_of;
 use crate::message::spanned_at;
@@ -14,6 +14,8 @@ use crate::signature::{self, Parameter};
 pub(super) struct Hooks {
     init: Option<Init>,
     info: Option<Hook>,
+    /// The `#[info]` methods for other types than `Info`.
+    receivers: Vec<Receiver>,
     terminate: Option<Hook>,
     hibernate: Option<Ident>,
     format_status: Option<Ident>,
@@ -23,6 +25,13 @@ struct Init {
     hook: Hook,
     args: Type,
     outcome: Outcome,
+}
+
+/// A method that handles the messages of an existing type, such as published values.
+struct Receiver {
+    hook: Hook,
+    message: Type,
+    cfgs: Vec<Attribute>,
 }
 
 /// The return type of `init`.
@@ -136,25 +145,61 @@ impl Hooks {
         Ok(())
     }
 
-    /// Parses the method that is marked `#[info]`.
-    pub(super) fn read_info(&mut self, signature: &Signature, owner: &Type) -> Result<()> {
+    /// Parses a method that is marked `#[info]`.
+    pub(super) fn read_info(&mut self, attributes: &[Attribute], signature: &Signature, owner: &Type) -> Result<()> {
         let name = &signature.ident;
         signature::check_plain("info", signature)?;
         check_receiver("info", signature)?;
+
+        let parameters = signature::parameters(signature, owner)?;
+        let given: Vec<_> = parameters.iter().filter(|parameter| !matches!(parameter, Parameter::Ctx(_))).collect();
+        let [Parameter::Field(_, message)] = given[..] else {
+            let message =
+                format!("info `{name}` takes one message, such as `info: Info`, and optionally `ctx: &mut Ctx<Self>`");
+            return Err(Error::new_spanned(name, message));
+        };
+        let hook = Hook::new(signature, &parameters);
+
+        if !signature::is_named(message, "Info") {
+            signature::check_sendable(&format!("the message of info `{name}`"), message)?;
+            let cfgs = attributes.iter().filter(|attribute| attribute.path().is_ident("cfg")).cloned().collect();
+            self.receivers.push(Receiver { hook, message: (**message).clone(), cfgs });
+            return Ok(());
+        }
+
         if let Some(first) = &self.info {
             let message = format!("`{}` already handles every `Info`; an actor has one such method", first.name);
             return Err(Error::new_spanned(name, message));
         }
-        let parameters = signature::parameters(signature, owner)?;
-        let given = parameters.iter().filter(|parameter| !matches!(parameter, Parameter::Ctx(_)));
-        let is_info =
-            |parameter: &Parameter| matches!(parameter, Parameter::Field(_, ty) if signature::is_named(ty, "Info"));
-        if !given.map(is_info).eq([true]) {
-            let message = format!("info `{name}` takes `info: Info`, and optionally `ctx: &mut Ctx<Self>`");
-            return Err(Error::new_spanned(name, message));
-        }
-        self.info = Some(Hook::new(signature, &parameters));
+        self.info = Some(hook);
         Ok(())
+    }
+
+    /// Returns the name of the first `#[info]` method for another type than `Info`.
+    pub(super) fn first_receiver(&self) -> Option<&Ident> {
+        self.receivers.first().map(|receiver| &receiver.hook.name)
+    }
+
+    /// Generates a `Handler` for each `#[info]` method for another type than `Info`.
+    pub(super) fn handlers(&self, actor: &Type, generics: &Generics) -> TokenStream {
+        let (parameters, _, clause) = generics.split_for_impl();
+        let handlers = self.receivers.iter().map(|Receiver { hook, message, cfgs }| {
+            let span = hook.span();
+            let call = hook.call(Some(quote_spanned!(span=> self)), &Ident::new("message", span));
+            quote_spanned! {span=>
+                #(#cfgs)*
+                #[automatically_derived]
+                impl #parameters ::tiebeam::Handler<#message> for #actor #clause {
+                    type Reply = ();
+
+                    async fn handle(&mut self, message: #message, ctx: &mut ::tiebeam::Ctx<Self>) {
+                        let _ = &ctx;
+                        #call
+                    }
+                }
+            }
+        });
+        quote!(#(#handlers)*)
     }
 
     /// Rejects an actor without `init`.

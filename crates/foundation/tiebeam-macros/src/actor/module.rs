@@ -27,6 +27,10 @@ fn generate(options: TokenStream, block: &mut ItemImpl) -> Result<TokenStream> {
         ));
     }
 
+    if let Some(name) = actor.hooks.first_receiver() {
+        return Err(Error::new_spanned(name, format!("in a module, info `{name}` must take `info: Info`")));
+    }
+
     let untagged = |method: &Method| {
         let message =
             format!("`{}` needs a tag, such as `tag = 1`, since all messages of a module are encoded", method.name);
@@ -108,6 +112,7 @@ mod tests {
     fn each_mistake_has_its_message() {
         for (options, head, method, expected) in [
             ("", "impl A", "#[call] fn a(&self) {}", "`a` needs a tag"),
+            ("", "impl A", "#[info] fn a(&self, line: Line) {}", "must take `info: Info`"),
             ("", "impl<T> A<T>", "", "can't be generic"),
             ("protocols(P)", "impl A", "", "are `version` and `vis`"),
         ] {
