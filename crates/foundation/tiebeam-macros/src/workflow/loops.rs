@@ -19,7 +19,7 @@ use syn::{Block, Expr, ExprForLoop, FnArg, Ident, ItemFn, Local, Pat, PatIdent, 
 use self::lookups::{branches, branches_by_key, ends_loop, filters_by_key, key_of, skips_other_keys};
 use self::source::{collected, collection, entry_variables};
 use self::steps::{awaited_step, joined_futures, mapped_step};
-use self::variables::{Variables, bound_by, uses, variable};
+use self::variables::{Variables, bound_by, bound_by_choice, uses, variable};
 
 /// Returns the function with its marks, or `None` if it needs none.
 pub(super) fn marked(item: TokenStream) -> Option<TokenStream> {
@@ -176,7 +176,7 @@ impl Marker {
                     entry = if is_derived && bound.len() == 1 { &entry | &bound } else { &entry - &bound };
                 }
                 Stmt::Expr(branching @ (Expr::If(_) | Expr::Match(_) | Expr::Block(_)), _) => {
-                    let hidden = Variables::of(|found| found.visit_expr(branching)).bound;
+                    let hidden = bound_by_choice(branching);
                     let choice = branching.clone();
                     for (index, branch) in inner_blocks(branching).into_iter().enumerate() {
                         let is_lookup = branches_by_key(&choice, index, of.key.as_ref());

@@ -37,6 +37,30 @@ pub(super) fn bound_by(pattern: &Pat) -> BTreeSet<Ident> {
     Variables::of(|found| found.visit_pat(pattern)).bound
 }
 
+/// Returns the variables that the conditions and patterns of an `if` or a `match` bind for its branches.
+pub(super) fn bound_by_choice(choice: &Expr) -> BTreeSet<Ident> {
+    let bound_in = |condition: &Expr| Variables::of(|found| found.visit_expr(condition)).bound;
+
+    let mut bound = BTreeSet::new();
+    match choice {
+        Expr::If(choice) => {
+            bound.extend(bound_in(&choice.cond));
+            if let Some((_, otherwise)) = &choice.else_branch {
+                bound.extend(bound_by_choice(otherwise));
+            }
+        }
+        Expr::Match(choice) => {
+            for arm in &choice.arms {
+                bound.extend(bound_by(&arm.pat));
+                bound.extend(arm.guard.iter().flat_map(|(_, guard)| bound_in(guard)));
+                bound.extend(bound_by_choice(&arm.body));
+            }
+        }
+        _ => {}
+    }
+    bound
+}
+
 /// Returns whether `expression` reads one of `variables`.
 pub(super) fn uses(expression: &Expr, variables: &BTreeSet<Ident>) -> bool {
     let Variables { bound, used, .. } = Variables::of(|found| found.visit_expr(expression));
