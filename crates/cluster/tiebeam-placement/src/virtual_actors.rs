@@ -45,7 +45,8 @@ pub struct HostingConfig {
     /// Only nodes with this role host the kind; on others, hosting has no effect. Default `None`: all nodes host it.
     pub role: Option<Role>,
     /// The time without a message after which an actor is shut down. Every message counts, also a published value or one
-    /// that it sends itself. Its timers don't. It is checked four times during this time. At least 100 ms; default 5 minutes.
+    /// that it sends itself. Its timers don't. The host looks for idle actors four times during this time. At least
+    /// 100 ms; default 5 minutes.
     pub idle: Duration,
     /// The maximum number of actors of this kind on this node; further ones are refused. Default 100,000.
     pub activations_max: usize,

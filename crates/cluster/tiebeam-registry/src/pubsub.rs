@@ -401,11 +401,13 @@ impl SubscriptionSink {
 impl Subscriptions {
     /// Tells all subscribers that messages may have been lost with a connection or a node.
     pub fn node_lost(&self) {
+        tracing::debug!("node is out of reach, reporting a gap to all subscribers");
         self.gaps.report();
     }
 
     /// Tells all subscribers that a node has appeared, which may have published while it was out of reach.
     pub fn node_gained(&self, runtime: &Handle) {
+        tracing::debug!("node has appeared, reporting a gap once it knows the subscriptions");
         self.gaps.report_when_announced(runtime);
     }
 

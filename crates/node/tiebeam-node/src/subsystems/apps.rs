@@ -28,7 +28,7 @@ struct App {
     handle: Handle,
     settings: toml::Table,
     progress: Mutex<Progress>,
-    /// What the current attempt to start has registered.
+    /// The registrations of the running attempt to start, which are undone if it fails.
     registered: UndoLog,
 }
 

@@ -339,7 +339,8 @@ impl Window {
     /// Returns the records to try behind the one at `offset`, if that is due for a trial in place of being parked.
     /// Its last attempt has failed after the time `took`.
     pub(super) fn begin_trial(&mut self, offset: Offset, now: Instant, took: Duration) -> Option<Vec<Record>> {
-        // A trial errs if an outage has ended during that attempt. The longer wait keeps this as rare as for quick failures.
+        // A trial errs if an outage has ended during that attempt. The longer wait keeps this as rare as for quick
+        // failures.
         let (since, wait) = self.unfinished.get(&offset)?.trial_wait?;
         let is_due = now.since(since) >= wait.mul_f64(took.as_secs_f64().max(1.0));
 
