@@ -17,8 +17,10 @@ use crate::raw::envelope::{Contents, Envelope};
 use crate::raw::mailbox::Pushed;
 use crate::raw::runnable::Runnable;
 use crate::relations::Relations;
+use crate::remote::runtime_calls::RESERVED_TAGS_MIN;
 use crate::scheduler::Scheduler;
 use crate::signal::Signal;
+use crate::system::message_types::note_mismatch;
 use crate::{Actor, CallError, ExitKind, ExitReason, Pid, ReplyTo, System};
 
 impl<A: Actor> ActorCell<A> {
@@ -191,6 +193,9 @@ impl<A: Actor> Process for ActorCell<A> {
 
         let table = table_of::<A>();
         let Some(entry) = table.entry(inbound.tag).or_else(|| table.entry_of_others(&mut inbound)) else {
+            if inbound.tag < RESERVED_TAGS_MIN {
+                note_mismatch(&self.system, std::any::type_name::<A>(), inbound.from);
+            }
             return self.system.handle_unknown_tag(self, inbound);
         };
 
@@ -212,7 +217,8 @@ impl<A: Actor> Process for ActorCell<A> {
         }
 
         let reply_to = ReplyTo::remote(&self.system, inbound.caller);
-        let encoded = EncodedMessage { entry, body: Body::detach(inbound.body), reply_to, trace: inbound.trace };
+        let body = Body::detach(inbound.body);
+        let encoded = EncodedMessage { entry, from: inbound.from, body, reply_to, trace: inbound.trace };
         if let Err(unsent) = self.push(Envelope::encoded(encoded))
             && let Contents::Encoded(encoded) = unsent.open()
         {

@@ -11,9 +11,9 @@ use std::sync::{Arc, RwLock};
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use tiebeam_wire::TraceContext;
 use tiebeam_wire::codec::DecodeError;
-use tiebeam_wire::message::{EncodeError, Format, Schema};
+use tiebeam_wire::message::{EncodeError, Format, Schema, remove_shape};
+use tiebeam_wire::{NodeId, TraceContext};
 use tiebeam_world::{read_lock, write_lock};
 
 use crate::actor::{DeferredReply, Dispatch, ImmediateReply};
@@ -130,6 +130,7 @@ pub(crate) type Decode<A> = fn(&[u8], Schemas, ReplyTo<()>) -> Result<Envelope<A
 /// A message from another node. The receiver decodes it in its own turn, so that decoding doesn't block the lane.
 pub(crate) struct EncodedMessage<A: Actor> {
     pub(crate) entry: &'static Entry<A>,
+    pub(crate) from: NodeId,
     pub(crate) body: Body,
     pub(crate) reply_to: ReplyTo<()>,
     /// The span that sent the message, if its request is traced.
@@ -139,10 +140,10 @@ pub(crate) struct EncodedMessage<A: Actor> {
 /// Lists the messages that an actor accepts from other nodes, each with a permanent tag.
 ///
 /// As in `MessageTable::new().call::<Reserve>(1).cast::<Note>(2).call_deferred::<Audit>(3)`. Tags are part of the wire
-/// format. Never reuse a tag for another type, and give a type a new tag when it changes.
+/// format, so never reuse a tag for another type.
 ///
-/// A message is refused with [`CallError::Incompatible`] if the sender has other types for it or its reply. Nodes
-/// compare the names and the order of fields and variants, and the types of scalars, but not the names of types.
+/// A message and its reply may gain fields with a default, and optional arguments at their end. After any other change,
+/// give the message a new tag: it is refused with [`CallError::Incompatible`] by nodes that have the former types.
 pub struct MessageTable<A: Actor> {
     by_tag: BTreeMap<u32, Entry<A>>,
     by_type: TypeIdMap<u32>,
@@ -340,6 +341,8 @@ impl<A: Actor> MessageTable<A> {
     #[cold]
     pub(crate) fn entry_of_others(&self, message: &mut InboundMessage) -> Option<&Entry<A>> {
         let (entry, _) = self.others.as_ref().filter(|_| message.tag < RESERVED_TAGS_MIN)?;
+        // Such an actor may have been built before there were shapes.
+        remove_shape(&mut message.body);
         message.body = [&message.tag.to_le_bytes(), &*message.body].concat().into();
         Some(entry)
     }

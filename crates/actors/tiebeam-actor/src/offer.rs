@@ -16,6 +16,8 @@ use serde_json::Value;
 use tiebeam_wire::NodeId;
 use tiebeam_wire::message::Encoding;
 
+use crate::message_types::note_mismatch;
+use crate::relations::RemoteSpawner;
 use crate::remote::runtime_calls::SpawnRefusal;
 use crate::system::Offered;
 use crate::{
@@ -127,7 +129,7 @@ impl<A, Q> Offer<A, Q> {
     /// lacks or has in another place, and a value that doesn't fit. It can't see unknown fields within tagged and
     /// untagged enums and `flatten`, so prefer [`Offer::checked`].
     #[doc(hidden)]
-    #[deprecated(since = "0.1.5", note = "use `checked`, which refuses any difference between the types of two nodes")]
+    #[deprecated(since = "0.1.5", note = "use `checked`, which compares the types of two nodes")]
     #[must_use]
     pub const fn new(name: &'static str) -> Self {
         Self { name, args: Encoding::DESCRIBED, actor: PhantomData }
@@ -207,11 +209,11 @@ impl System {
         let name = Arc::<str>::from(supervisor.into());
         let from_json = start_from_json::<A, Q, _>(Arc::clone(&args));
 
-        let start = move |system: Self, spawner, body: Bytes| -> BoxFuture<'static, _> {
+        let start = move |system: Self, spawner: Box<RemoteSpawner>, body: Bytes| -> BoxFuture<'static, _> {
             let args = Arc::clone(&args);
             let name = Arc::clone(&name);
             Box::pin(async move {
-                let args = args(decode(encoding, &body)?);
+                let args = args(decode(&system, spawner.pid.node, encoding, &body)?);
                 let Some(supervisor) = system.whereis(&name) else {
                     return Err(SpawnRefusal::Start(ExitReason::Other(format!("no supervisor has the name {name:?}"))));
                 };
@@ -274,10 +276,10 @@ where
 {
     let encoding = offer.args;
     let from_json = start_from_json::<A, Q, _>(Arc::clone(&args));
-    let start = move |system: System, spawner, body: Bytes| -> BoxFuture<'static, _> {
+    let start = move |system: System, spawner: Box<RemoteSpawner>, body: Bytes| -> BoxFuture<'static, _> {
         let args = Arc::clone(&args);
         Box::pin(async move {
-            let args = args(decode(encoding, &body)?);
+            let args = args(decode(&system, spawner.pid.node, encoding, &body)?);
             let starter = system.starter().requested_by(Some(spawner));
             starter.spawn::<A>(args).await.map(drop).map_err(SpawnRefusal::Start)
         })
@@ -308,8 +310,16 @@ where
     }))
 }
 
-fn decode<T: DeserializeOwned>(encoding: Encoding<T>, bytes: &[u8]) -> Result<T, SpawnRefusal> {
-    encoding.decode(bytes).map_err(|_| SpawnRefusal::Incompatible)
+fn decode<T: DeserializeOwned>(
+    system: &System,
+    from: NodeId,
+    encoding: Encoding<T>,
+    bytes: &[u8],
+) -> Result<T, SpawnRefusal> {
+    encoding.decode(bytes).map_err(|_| {
+        note_mismatch(system, std::any::type_name::<T>(), from);
+        SpawnRefusal::Incompatible
+    })
 }
 
 impl<A, Q> Clone for Offer<A, Q> {

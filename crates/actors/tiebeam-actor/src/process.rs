@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use tiebeam_wire::{Instant, TraceContext};
+use tiebeam_wire::{Instant, NodeId, TraceContext};
 
 use crate::relations::Relations;
 use crate::scheduler::Scheduler;
@@ -158,6 +158,8 @@ impl AddAssign for MessageCounts {
 
 /// A message from another node whose tag was not yet looked up in the receiver's table.
 pub(crate) struct InboundMessage {
+    /// The node that has encoded it.
+    pub(crate) from: NodeId,
     pub(crate) tag: u32,
     pub(crate) body: Bytes,
     pub(crate) caller: Option<RemoteCaller>,

@@ -50,6 +50,11 @@ pub trait Router: Send + Sync {
         Format::Plain
     }
 
+    /// Attaches the shape of its type to an encoded message, if one of the nodes `to` may have another version of that
+    /// type. [`Router::route`] does that for the message of a signal; this is for a message within another. The default
+    /// does nothing.
+    fn describe_for(&self, _to: &[NodeId], _message: &mut Bytes) {}
+
     /// Sends the queued signals. Code outside of actors calls it after each [`Router::route`]. The scheduler's workers
     /// call it when they are idle, and after the first turn that ends more than 50 us after the first queued signal, so
     /// that signals of several actors share a packet.
@@ -253,6 +258,16 @@ impl RemoteSignal {
             Self::Message { body, .. } | Self::Reply { result: Ok(body), .. } => body.len(),
             Self::TracedMessage(message) => message.body.len(),
             _ => 0,
+        }
+    }
+
+    /// Returns the encoded message or reply that the signal carries, if any.
+    #[inline]
+    pub fn body_mut(&mut self) -> Option<&mut Bytes> {
+        match self {
+            Self::Message { body, .. } | Self::Reply { result: Ok(body), .. } => Some(body),
+            Self::TracedMessage(message) => Some(&mut message.body),
+            _ => None,
         }
     }
 

@@ -2,6 +2,7 @@ use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use serde::Serialize;
+use tiebeam_wire::NodeId;
 use tiebeam_wire::message::{EncodeError, Format, Schema};
 use tiebeam_world::lock;
 
@@ -86,6 +87,14 @@ impl<R: Send + 'static> ReplyTo<R> {
     pub fn channel() -> (Self, impl Future<Output = Result<R, CallError>> + Send) {
         let (caller, reply) = oneshot::channel();
         (Self::local(caller), async move { reply.await.unwrap_or(Err(CallError::Unanswered)) })
+    }
+
+    /// Returns the caller's node, if the call came in encoded form.
+    pub(crate) fn remote_node(&self) -> Option<NodeId> {
+        match &*self.lock_path() {
+            ReplyPath::Remote(remote) => Some(remote.caller.caller.node),
+            ReplyPath::None | ReplyPath::Local(_) => None,
+        }
     }
 
     /// Takes the path out of a shared value, which then has no receiver. `None` if it already had none.

@@ -4,6 +4,7 @@
 mod backpressure;
 mod crash_log;
 mod introspect;
+pub mod message_types;
 mod metrics;
 mod names;
 mod offers;
@@ -40,6 +41,7 @@ use crate::{CallError, ExitKind, ExitReason, Pid, Polled, Ref, RegisterError, Ro
 use backpressure::Backpressure;
 use crash_log::CrashLog;
 use crash_log::IncidentObserver;
+use message_types::Mismatches;
 use names::Names;
 use offers::Offers;
 use owner::Owner;
@@ -104,6 +106,7 @@ struct Inner {
     names: Mutex<Names>,
     router: RwLock<Option<Arc<dyn Router>>>,
     calls: Mutex<PendingCalls>,
+    mismatches: Mismatches,
     backpressure: Backpressure,
     offers: Offers,
     scheduler: Scheduler,
@@ -145,6 +148,7 @@ impl System {
             names: Mutex::default(),
             router: RwLock::default(),
             calls: Mutex::default(),
+            mismatches: Mismatches::default(),
             backpressure: Backpressure::default(),
             offers: Offers::default(),
             scheduler: Scheduler::default(),

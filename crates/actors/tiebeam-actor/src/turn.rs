@@ -23,6 +23,7 @@ pub(crate) use state::ProcessState;
 
 use crate::caller_span::CallerSpan;
 use crate::message::EncodedMessage;
+use crate::message_types::note_mismatch;
 use crate::panic::contain_panic;
 use crate::process::Process;
 use crate::raw::actor_cell::{NonMessageWork, Turn, TurnOutcome};
@@ -315,7 +316,7 @@ impl<A: Actor> Turn<'_, A> {
         }
 
         // Decoding runs user code, which may panic.
-        let EncodedMessage { entry, body, reply_to, trace } = encoded;
+        let EncodedMessage { entry, from, body, reply_to, trace } = encoded;
         let decoded = catch_unwind(AssertUnwindSafe(|| {
             transfer::enter(&Transfer::received(&self.cell.system, &body), || {
                 (entry.decode)(&body, entry.schemas, reply_to)
@@ -332,6 +333,7 @@ impl<A: Actor> Turn<'_, A> {
                 self.count_taken();
                 let pid = self.cell.pid();
                 tracing::warn!(%pid, message = entry.name, %error, "could not decode a message from another node");
+                note_mismatch(&self.cell.system, entry.name, from);
                 Step::Continue(())
             }
             Err(panic) => {

@@ -53,6 +53,7 @@ mod metrics;
 mod monitor;
 mod node;
 mod node_info;
+mod peer_types;
 pub mod probe;
 mod reach;
 mod registries;

@@ -431,7 +431,7 @@ impl MembershipView {
 }
 
 /// Returns the newest cluster version of a program with these features.
-const fn supported_version(features: Features) -> ClusterVersion {
+pub(crate) const fn supported_version(features: Features) -> ClusterVersion {
     if features.contains(Features::CLUSTER_VERSION_5) {
         ClusterVersion::V5
     } else if features.contains(Features::CLUSTER_VERSION_4) {

@@ -31,7 +31,7 @@ use tiebeam_registry::request::PeerIdentity;
 use tiebeam_registry::rpc::Functions;
 use tiebeam_registry::tasks::TaskHost;
 use tiebeam_services::{LocalInstances, ServiceCallMetrics, ServicesSchema};
-use tiebeam_wire::{Incarnation, NodeId, Role, codec};
+use tiebeam_wire::{Incarnation, NodeId, Role, codec, message};
 
 use self::forwarding::Forwarding;
 use self::invalid_multicast::InvalidMulticast;
@@ -39,6 +39,7 @@ use crate::lanes::{FIRST_MESSAGE_LANE, MESSAGE_LANES};
 use crate::mesh::session::Session;
 use crate::node::{Node, Visibility};
 use crate::node_info::published::NodeInfoSchema;
+use crate::peer_types::PeerTypes;
 use crate::reach::schema::ReachSchema;
 
 /// The registries of a node, and the local state behind them.
@@ -56,6 +57,7 @@ pub(crate) struct Registries {
     pub(crate) subscriptions: Subscriptions,
     pub(crate) functions: Functions,
     pub(crate) tasks: TaskHost,
+    pub(crate) peer_types: PeerTypes,
 }
 
 /// Selects with how many nodes a registry compares its state in each round.
@@ -90,6 +92,7 @@ impl Registries {
             subscriptions: Subscriptions::default(),
             functions: Functions::default(),
             tasks: TaskHost::default(),
+            peer_types: PeerTypes::default(),
         }
     }
 
@@ -120,6 +123,7 @@ impl Registries {
 
         if before.map(replica) != now.map(replica) {
             self.forwarding.forget_sender(peer);
+            self.peer_types.forget(peer);
         }
 
         match (before, now) {
@@ -224,6 +228,8 @@ impl Registries {
             Multicast::Broadcast { from, .. }
             | Multicast::Publish { from, .. }
             | Multicast::VotersReached { from, .. }
+            | Multicast::AskForType { from, .. }
+            | Multicast::HasType { from, .. }
                 if (from.node, from.incarnation) != (peer.node, peer.incarnation) =>
             {
                 Err(InvalidMulticast::ForeignSender { from })
@@ -246,7 +252,19 @@ impl Registries {
             Multicast::Broadcast { from, scope, group, tag, body } => {
                 groups::deliver(node, from, (scope, group), tag, &body);
             }
-            Multicast::Publish { topic, body, .. } => self.subscriptions.deliver(&topic, &body),
+            Multicast::Publish { from, topic, body } => {
+                self.subscriptions.deliver(&node.system, from.node, &topic, &body);
+            }
+            Multicast::AskForType { from, fingerprint } if message::is_known(fingerprint) => {
+                let answer = Multicast::HasType { from: node.own_pid(), fingerprint };
+                node.multicast([ReplicaId::new(from.node, from.incarnation)].into_iter(), node.own_pid(), &answer);
+            }
+            Multicast::AskForType { from, fingerprint } => {
+                tracing::debug!(peer = %from.node, fingerprint, "peer has a message type that this program lacks");
+            }
+            Multicast::HasType { from, fingerprint } => {
+                self.peer_types.confirm(ReplicaId::new(from.node, from.incarnation), fingerprint);
+            }
             // Messages aren't forwarded twice, and a core reports its voters directly.
             Multicast::Forward { .. } | Multicast::Forwarded { .. } | Multicast::VotersReached { .. } => {}
         }
@@ -254,6 +272,11 @@ impl Registries {
 }
 
 impl Node {
+    /// Returns the pid that stands for this node.
+    pub(crate) const fn own_pid(&self) -> Pid {
+        Pid { node: self.me.node, incarnation: self.me.incarnation, serial: 0 }
+    }
+
     /// Queues a frame for one incarnation of a node on a registry's lane. Returns whether it was queued.
     pub(crate) fn send_to_registry(&self, to: ReplicaId, lane: u8, frame: Bytes) -> bool {
         let sessions = self.sessions();

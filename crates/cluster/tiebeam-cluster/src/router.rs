@@ -4,16 +4,23 @@
 //! [`LaneRouter::route`] only queues a signal. The lane's frames are sent together when the actor system calls
 //! [`LaneRouter::flush`], and the other node hands them to its actors in `mesh/inbound.rs`.
 
-use std::sync::Weak;
+use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
 
+use bytes::Bytes;
 use tiebeam_actor::{NoConnection, Pid, Polled, RemoteSignal, RoomFuture, Router};
+use tiebeam_crdt::ReplicaId;
 use tiebeam_net::{Features, LANES, LaneSender};
-use tiebeam_wire::message::Format;
-use tiebeam_wire::{ClusterVersion, NodeId};
+use tiebeam_registry::multicast::Multicast;
+use tiebeam_wire::message::{self, Format};
+use tiebeam_wire::{ClusterVersion, NodeId, Role};
 
 use crate::mesh::on_demand;
-use crate::node::Node;
+use crate::mesh::session::Session;
+use crate::node::{Node, supported_version};
+
+type Sessions = BTreeMap<NodeId, Arc<Session>>;
 
 /// Connects the actor system to the sessions of its node.
 pub(crate) struct LaneRouter {
@@ -26,13 +33,16 @@ impl Router for LaneRouter {
         let node = self.node.upgrade().ok_or(NoConnection)?;
         let (sender, receiver) = signal.pair();
         let lane = lane_of(sender, receiver);
+        if let Some(message) = signal.body_mut() {
+            describe_for(&node, &[to], message);
+        }
 
         // Keep the lock until the frame is queued: see `Node::sessions`.
         let sessions = node.sessions();
         let Some(session) = sessions.get(&to) else {
             // Whether that node knows trace contexts is known only when it is connected.
             signal.remove_trace();
-            if format_of_all(&node) == Format::Plain {
+            if format_of_all(&node, &sessions) == Format::Plain {
                 signal.remove_fingerprint();
             }
             return on_demand::queue_signal(&node, to, lane, &signal).map(|()| None);
@@ -59,11 +69,17 @@ impl Router for LaneRouter {
 
     fn format_for(&self, to: NodeId) -> Format {
         let Some(node) = self.node.upgrade() else { return Format::Plain };
-        let features = node.sessions().get(&to).map(|session| session.peer.agreed().features);
-        match features {
+        let sessions = node.sessions();
+        match sessions.get(&to).map(|session| session.peer.agreed().features) {
             Some(features) if features.contains(Features::CHECKED_MESSAGES) => Format::Checked,
             Some(_) => Format::Plain,
-            None => format_of_all(&node),
+            None => format_of_all(&node, &sessions),
+        }
+    }
+
+    fn describe_for(&self, to: &[NodeId], message: &mut Bytes) {
+        if let Some(node) = self.node.upgrade() {
+            describe_for(&node, to, message);
         }
     }
 
@@ -106,8 +122,60 @@ fn queue_on_lane(lane: &LaneSender, to: NodeId, signal: &RemoteSignal) -> Result
 }
 
 /// Returns the format that every node of the cluster reads, also those that are not connected.
-fn format_of_all(node: &Node) -> Format {
-    if node.cluster_version.load(Ordering::Acquire) >= ClusterVersion::V3.0 { Format::Checked } else { Format::Plain }
+fn format_of_all(node: &Node, sessions: &Sessions) -> Format {
+    if likely_version(node, sessions) >= ClusterVersion::V3 { Format::Checked } else { Format::Plain }
+}
+
+/// Returns the cluster's version. An edge that hasn't been told yet takes the newest that its cores support: the oldest
+/// format would fail messages between equal programs at each start.
+fn likely_version(node: &Node, sessions: &Sessions) -> ClusterVersion {
+    let known = known_version(node);
+    if !*node.expects_version.borrow() {
+        return known;
+    }
+
+    let cores = sessions.values().filter(|session| session.peer.identity().role == Role::Core);
+    cores.map(|session| supported_version(session.peer.agreed().features)).min().unwrap_or(known)
+}
+
+fn known_version(node: &Node) -> ClusterVersion {
+    ClusterVersion(node.cluster_version.load(Ordering::Acquire))
+}
+
+/// Attaches the shape of its type to a message, unless all of `to` have confirmed that they have the type.
+#[inline]
+fn describe_for(node: &Node, to: &[NodeId], message: &mut Bytes) {
+    let Some(fingerprint) = message::fingerprint_without_shape(message) else { return };
+    let is_needed = to.iter().any(|peer| !node.registries.peer_types.is_confirmed(*peer, fingerprint));
+    if is_needed && message::is_known(fingerprint) && all_read_shapes(node, to) {
+        message::attach_shape(message);
+        to.iter().for_each(|peer| ask_for_type(node, *peer, fingerprint));
+    }
+}
+
+#[cold]
+fn all_read_shapes(node: &Node, to: &[NodeId]) -> bool {
+    let sessions = node.sessions();
+    to.iter().all(|peer| match sessions.get(peer) {
+        Some(session) => session.peer.agreed().features.contains(Features::CLUSTER_VERSION_5),
+        None => likely_version(node, &sessions) >= ClusterVersion::V5,
+    })
+}
+
+/// Asks a node that reads shapes whether it has a type, unless it was just asked.
+#[cold]
+fn ask_for_type(node: &Node, peer: NodeId, fingerprint: u32) {
+    let connected = node.sessions().get(&peer).map(|session| session.peer.incarnation());
+    // An earlier release would close its connection at the question, so a likely version isn't enough.
+    let through_cores = || node.incarnation_through_cores(peer).filter(|_| known_version(node) >= ClusterVersion::V5);
+    let Some(incarnation) = connected.or_else(through_cores) else { return };
+
+    let peer = ReplicaId::new(peer, incarnation);
+    if node.registries.peer_types.begin_asking(tiebeam_world::now(), peer, fingerprint) {
+        tracing::debug!(%peer, fingerprint, "messages carry their shape until the peer confirms their type");
+        let from = node.own_pid();
+        node.multicast([peer].into_iter(), from, &Multicast::AskForType { from, fingerprint });
+    }
 }
 
 /// How many bytes may wait in a lane before senders wait. Distributed Erlang suspends senders from 1 MiB on, for all

@@ -7,8 +7,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
+use tiebeam_actor::message_types::describe_for;
 use tiebeam_actor::{Actor, Addr, Dest, Handler, MessageTable, Pid, RemoteSignal};
 use tiebeam_crdt::ReplicaId;
+use tiebeam_wire::NodeId;
 
 use crate::context::NodeContext;
 use crate::multicast::Multicast;
@@ -268,10 +270,13 @@ impl<A: Actor> Group<A> {
             .map(|(pid, _)| ReplicaId::new(pid.node, pid.incarnation))
             .collect();
         if !nodes.is_empty() {
-            let format = system.format_for(nodes.iter().map(|to| to.node));
+            let receivers: Vec<NodeId> = nodes.iter().map(|to| to.node).collect();
+            let format = system.format_for(receivers.iter().copied());
             sent.nodes = MessageTable::<A>::encode_as(format, &message).map_or(0, |(tag, body)| {
                 let (scope, group) = self.topic();
-                let frame = Multicast::Broadcast { from: system.sender(), scope, group, tag, body: body.into() };
+                let mut body = Bytes::from(body);
+                describe_for(system, &receivers, &mut body);
+                let frame = Multicast::Broadcast { from: system.sender(), scope, group, tag, body };
                 self.node.multicast(nodes.iter().copied().collect(), system.sender(), &frame)
             });
             sent.missed_nodes = nodes.len() - sent.nodes;
@@ -409,9 +414,10 @@ impl RegistrySchema for GroupsSchema {
         node.groups()
     }
 
-    /// A node that drains still serves its clients, who would otherwise hear nothing.
+    /// A node that drains still serves its clients, who would otherwise hear nothing. It also still changes
+    /// shared data.
     fn outlasts_drain(key: &Membership) -> bool {
-        key.scope == PUBSUB_SCOPE
+        key.scope == PUBSUB_SCOPE || (key.scope == "tiebeam" && key.group == "shared-data")
     }
 }
 

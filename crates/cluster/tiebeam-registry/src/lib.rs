@@ -9,6 +9,7 @@
 //! and hands each received frame to its registry. `tiebeam-cluster` does both, and documents what users may expect.
 
 pub mod context;
+mod counterpart;
 mod deprecated;
 pub mod groups;
 pub mod multicast;

@@ -43,13 +43,13 @@ pub enum Multicast {
         /// The voters that the core reaches.
         reached: Vec<NodeId>,
     },
-    /// Asks a core to forward one of the messages above.
+    /// Asks a core to forward a message to other edges.
     Forward {
         /// The nodes that receive the message.
         to: Vec<ReplicaId>,
         /// Counts the messages of an edge on this lane.
         number: u64,
-        /// An encoded [`Multicast::Broadcast`] or [`Multicast::Publish`].
+        /// An encoded message to groups or topics, or about a type.
         message: Bytes,
     },
     /// Delivers a message that a core forwards for an edge.
@@ -60,6 +60,20 @@ pub enum Multicast {
         number: u64,
         /// The `message` of the edge's [`Multicast::Forward`], unchanged.
         message: Bytes,
+    },
+    /// Asks whether the receiver's program has a type. Needs cluster version 5.
+    AskForType {
+        /// The asking node, as a pid with serial 0.
+        from: Pid,
+        /// The fingerprint of the type.
+        fingerprint: u32,
+    },
+    /// Answers [`Multicast::AskForType`] if the program has the type. Needs cluster version 5.
+    HasType {
+        /// The answering node, as a pid with serial 0.
+        from: Pid,
+        /// The fingerprint of the type.
+        fingerprint: u32,
     },
 }
 
@@ -87,6 +101,13 @@ mod tests {
         assert_eq!(codec::encode(MULTICAST_VERSION, &reach), [1, 2, 2, 3, 4, 1, 2, 1, 9]);
         assert!(matches!(codec::decode(MULTICAST_VERSION, &bytes), Ok(Multicast::Broadcast { from: PID, tag: 9, .. })));
         assert!(matches!(codec::decode(MULTICAST_VERSION, &publish), Ok(Multicast::Publish { from: PID, .. })));
+    }
+
+    #[test]
+    fn messages_about_types_are_golden() {
+        let encode = |message: &Multicast| codec::encode(MULTICAST_VERSION, message);
+        assert_eq!(encode(&Multicast::AskForType { from: PID, fingerprint: 9 }), [1, 5, 2, 3, 4, 9]);
+        assert_eq!(encode(&Multicast::HasType { from: PID, fingerprint: 9 }), [1, 6, 2, 3, 4, 9]);
     }
 
     #[test]

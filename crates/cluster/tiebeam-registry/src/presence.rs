@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use tiebeam_actor::{Actor, Addr, Handler, Pid};
 use tiebeam_wire::ClusterVersion;
 use tiebeam_wire::codec::DecodeError;
-use tiebeam_wire::message::{EncodeError, Format, Schema};
+use tiebeam_wire::message::{EncodeError, Format, Schema, encode_naming_skipped_fields};
 
 use crate::context::NodeContext;
 use crate::replicated::{ClusterRegistryError, RegistryOperations, RegistrySchema, ReplicatedRegistry, check_name};
@@ -248,8 +248,8 @@ impl PresenceEntry {
     /// Decodes the metadata as a value of type `M`.
     ///
     /// # Errors
-    /// [`DecodeError`] if that fails. The node that tracks and the node that reads must use the same type; from cluster
-    /// version 3 on, a field that `M` lacks or has in another place is refused.
+    /// [`DecodeError`] if that fails. `M` may gain fields with a default while older nodes run, but a field that it has
+    /// under another name or in another place is refused.
     pub fn meta<M: DeserializeOwned>(&self) -> Result<M, DecodeError> {
         Schema::UNKNOWN.decode(&self.meta)
     }
@@ -328,7 +328,8 @@ fn encode_meta<M: Serialize>(meta: &M, version: ClusterVersion) -> Result<Vec<u8
     if version < ClusterVersion::V3 {
         return encode(Format::Plain).or_else(|_| encode(Format::Checked));
     }
-    let described = encode(Format::Checked)?;
+    let described =
+        if version >= ClusterVersion::V5 { encode_naming_skipped_fields(meta)? } else { encode(Format::Checked)? };
     Ok(if described.len() <= METADATA_BYTES_MAX { described } else { encode(Format::Plain).unwrap_or(described) })
 }
 

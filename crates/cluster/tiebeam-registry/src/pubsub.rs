@@ -10,13 +10,15 @@ use std::panic::{self, AssertUnwindSafe};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, RwLock};
 
+use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use tiebeam_actor::{Addr, Handler, Pid};
+use tiebeam_actor::message_types::{describe_for, note_mismatch};
+use tiebeam_actor::{Addr, Handler, Pid, System};
 use tiebeam_crdt::ReplicaId;
 use tiebeam_wire::codec::DecodeError;
 use tiebeam_wire::message::Schema;
-use tiebeam_wire::{Instant, Role};
+use tiebeam_wire::{Instant, NodeId, Role};
 use tiebeam_world::{TaskGuard, lock, read_lock, undo, write_lock};
 use tokio::runtime::Handle;
 use tokio::sync::Notify;
@@ -45,8 +47,8 @@ pub struct PubSub {
 
 /// Publishes and subscribes to messages of type `M` under a name. Dropping it doesn't change anything.
 ///
-/// A subscriber drops a message whose type has other fields or variants than `M`, and reports it as [`Missed`]. Types are
-/// compared from cluster version 3 on.
+/// `M` may gain fields with a default while older nodes run. A subscriber drops a message whose type differs in any other
+/// way, and reports it as [`Missed`].
 pub struct Topic<M> {
     node: Arc<dyn PubSubContext>,
     name: String,
@@ -152,9 +154,12 @@ impl<M: Message> Topic<M> {
         if !others.is_empty() {
             let from = node.system().sender();
             let topic = self.name.clone();
-            match Schema::of::<M>().encode(node.system().format_for(others.iter().map(|to| to.node)), message) {
+            let receivers: Vec<NodeId> = others.iter().map(|to| to.node).collect();
+            match Schema::of::<M>().encode(node.system().format_for(receivers.iter().copied()), message) {
                 Ok(body) => {
-                    let publish = Multicast::Publish { from, topic, body: body.into() };
+                    let mut body = Bytes::from(body);
+                    describe_for(node.system(), &receivers, &mut body);
+                    let publish = Multicast::Publish { from, topic, body };
                     published.nodes = node.multicast(others.iter().copied().collect(), from, &publish);
                 }
                 Err(error) => tracing::warn!(topic, %error, "could not publish a message to other nodes"),
@@ -210,6 +215,7 @@ impl<M: Message> Topic<M> {
         let announced_at = tiebeam_world::now() + ANNOUNCEMENT_TIME;
         let sink = SubscriptionSink {
             message: TypeId::of::<M>(),
+            type_name: std::any::type_name::<M>(),
             decode,
             offer,
             gaps: GapReporter::default(),
@@ -378,6 +384,7 @@ type Offer = dyn Fn(&dyn Any) -> Offered + Send;
 /// Delivers the messages of a topic to one subscription.
 struct SubscriptionSink {
     message: TypeId,
+    type_name: &'static str,
     decode: fn(&[u8]) -> Decoded,
     offer: Box<Offer>,
     gaps: GapReporter,
@@ -489,9 +496,9 @@ impl Subscriptions {
     }
 
     /// Delivers a message of another node to the subscriptions of this one.
-    pub fn deliver(&self, topic: &str, body: &[u8]) {
+    pub fn deliver(&self, system: &System, from: NodeId, topic: &str, body: &[u8]) {
         // Decoding and cloning run the user's code, whose panic would end the task that reads the lane.
-        let delivered = panic::catch_unwind(AssertUnwindSafe(|| self.offer(topic, body)));
+        let delivered = panic::catch_unwind(AssertUnwindSafe(|| self.offer(system, from, topic, body)));
         if let Err(panic) = delivered {
             let panic = tiebeam_world::panic_message(&*panic);
             tracing::error!(topic, panic, "decoding or delivering a published message panicked, message dropped");
@@ -502,20 +509,22 @@ impl Subscriptions {
     }
 
     /// Offers a message to the subscriptions of this node, and decodes it once for each type.
-    fn offer(&self, topic: &str, body: &[u8]) {
+    fn offer(&self, system: &System, from: NodeId, topic: &str, body: &[u8]) {
         let Some(sinks) = self.sinks(topic) else { return };
         let sinks = lock(&sinks);
         let mut decoded: Option<(TypeId, Decoded)> = None;
         for sink in sinks.values() {
             if decoded.as_ref().is_none_or(|(message, _)| *message != sink.message) {
-                decoded = Some((sink.message, (sink.decode)(body)));
+                let message = (sink.decode)(body);
+                if let Err(error) = &message {
+                    tracing::warn!(topic, %from, %error, "published message has another type, dropped");
+                    note_mismatch(system, sink.type_name, from);
+                }
+                decoded = Some((sink.message, message));
             }
             match &decoded {
                 Some((_, Ok(message))) => drop(sink.deliver(&**message)),
-                Some((_, Err(error))) => {
-                    tracing::warn!(topic, %error, "published message has another type, dropped");
-                    sink.gaps.report();
-                }
+                Some((_, Err(_))) => sink.gaps.report(),
                 None => {}
             }
         }

@@ -12,6 +12,7 @@ use futures::FutureExt;
 use futures::future::{BoxFuture, join_all};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use tiebeam_actor::System;
 use tiebeam_net::Service;
 use tiebeam_wire::message::{Encoding, Format};
 use tiebeam_wire::{NodeId, codec};
@@ -19,6 +20,7 @@ use tiebeam_world::{read_lock, undo, write_lock};
 use tokio::sync::Semaphore;
 
 use crate::context::{NodeContext, spawn};
+use crate::counterpart::Counterpart;
 use crate::request::{PeerIdentity, RequestError};
 
 /// The maximum number of calls and casts that run on a node concurrently. Further calls fail as overloaded.
@@ -169,12 +171,13 @@ impl Rpc {
     {
         let run = Arc::new(run);
         let function = *function;
-        let entry: Entry = Arc::new(move |caller, body| {
+        let entry: Entry = Arc::new(move |system, caller, body| {
             let run = Arc::clone(&run);
+            let counterpart = Counterpart::new(system, caller.node, function.name);
             async move {
-                let argument = decode_value(function.name, function.argument, &body).ok_or(Refusal::Incompatible)?;
+                let argument = counterpart.decode(function.argument, &body).ok_or(Refusal::Incompatible)?;
                 let answer = run(caller, argument).await;
-                encode_value(function.name, function.result, Format::of(&body), &answer).ok_or(Refusal::Incompatible)
+                counterpart.encode(function.result, Format::of(&body), &answer).ok_or(Refusal::Incompatible)
             }
             .boxed()
         });
@@ -218,7 +221,7 @@ impl Rpc {
         Q: Serialize,
         R: DeserializeOwned,
     {
-        let request = encode_request(function, self.format_for(node), argument, Mode::Call);
+        let request = encode_request(function, &self.counterpart(node, function), argument, Mode::Call);
         self.send_and_decode(node, function, request, timeout).await
     }
 
@@ -236,12 +239,8 @@ impl Rpc {
         R: DeserializeOwned,
     {
         tiebeam_world::consume_budget().await;
-        let mut plain = None;
-        let mut checked = None;
         let calls = nodes.into_iter().map(|node| {
-            let format = self.format_for(node);
-            let request = if format == Format::Plain { &mut plain } else { &mut checked };
-            let request = request.get_or_insert_with(|| encode_request(function, format, argument, Mode::Call)).clone();
+            let request = encode_request(function, &self.counterpart(node, function), argument, Mode::Call);
             async move { (node, self.send_and_decode(node, function, request, timeout).await) }
         });
         join_all(calls).await
@@ -262,12 +261,12 @@ impl Rpc {
     where
         Q: Serialize,
     {
-        let request = encode_request(function, self.format_for(node), argument, Mode::Cast);
+        let request = encode_request(function, &self.counterpart(node, function), argument, Mode::Cast);
         self.send(node, function, request, timeout).await.map(drop)
     }
 
-    fn format_for(&self, node: NodeId) -> Format {
-        self.node.system().format_for([node])
+    fn counterpart<Q, R>(&self, node: NodeId, function: &Function<Q, R>) -> Counterpart {
+        Counterpart::new(self.node.system(), node, function.name)
     }
 
     async fn send_and_decode<Q, R: DeserializeOwned>(
@@ -278,8 +277,8 @@ impl Rpc {
         timeout: Duration,
     ) -> Result<R, RpcError> {
         let answer = self.send(node, function, request, timeout).await?;
-        decode_value(function.name, function.result, &answer)
-            .ok_or_else(|| RpcError::Incompatible(function.name.to_owned()))
+        let result = self.counterpart(node, function).decode(function.result, &answer);
+        result.ok_or_else(|| RpcError::Incompatible(function.name.to_owned()))
     }
 
     async fn send<Q, R>(
@@ -323,7 +322,7 @@ impl<Q, R> fmt::Debug for Function<Q, R> {
 }
 
 /// Decodes the argument, runs a function and encodes the response.
-type Entry = Arc<dyn Fn(PeerIdentity, Bytes) -> BoxFuture<'static, Result<Bytes, Refusal>> + Send + Sync>;
+type Entry = Arc<dyn Fn(&System, PeerIdentity, Bytes) -> BoxFuture<'static, Result<Bytes, Refusal>> + Send + Sync>;
 
 /// A node that offers functions.
 pub trait RpcContext: NodeContext {
@@ -374,30 +373,13 @@ pub(crate) enum Refusal {
 
 fn encode_request<Q: Serialize, R>(
     function: &Function<Q, R>,
-    format: Format,
+    to: &Counterpart,
     argument: &Q,
     mode: Mode,
 ) -> Result<Bytes, RpcError> {
-    let body = encode_value(function.name, function.argument, format, argument);
+    let body = to.encode(function.argument, to.format(), argument);
     let body = body.ok_or_else(|| RpcError::Incompatible(function.name.to_owned()))?;
     Ok(codec::encode(VERSION, &Request { function: function.name.to_owned(), mode, body }).into())
-}
-
-/// Encodes the argument or the result of a function, or logs why that is impossible.
-pub(crate) fn encode_value<T: Serialize>(
-    function: &str,
-    encoding: Encoding<T>,
-    format: Format,
-    value: &T,
-) -> Option<Bytes> {
-    let encoded = encoding.encode(format, value).map(Bytes::from);
-    encoded.inspect_err(|error| tracing::warn!(function, %error, "could not send an argument or a result")).ok()
-}
-
-/// Decodes the argument or the result of a function, or logs why that is impossible.
-pub(crate) fn decode_value<T: DeserializeOwned>(function: &str, encoding: Encoding<T>, bytes: &[u8]) -> Option<T> {
-    let decoded = encoding.decode(bytes);
-    decoded.inspect_err(|error| tracing::warn!(function, %error, "could not read an argument or a result")).ok()
 }
 
 /// Serves calls of other nodes from now on.
@@ -434,9 +416,10 @@ async fn run(node: &Arc<dyn RpcContext>, caller: PeerIdentity, request: Request)
     };
 
     let name = request.function;
+    let system = node.system().clone();
     let work = async move {
         // `entry` runs the user's code before its first await, so it must be inside as well.
-        let result = AssertUnwindSafe(async { entry(caller, request.body).await }).catch_unwind().await;
+        let result = AssertUnwindSafe(async { entry(&system, caller, request.body).await }).catch_unwind().await;
         drop(permit);
         result.unwrap_or_else(|panic| {
             let panic = tiebeam_world::panic_message(&*panic);

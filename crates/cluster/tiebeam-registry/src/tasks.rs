@@ -21,9 +21,10 @@ use tiebeam_world::{lock, undo, write_lock};
 
 use self::host::{Entry, Failure, Host, Run};
 pub use self::host::{TaskHost, TasksContext};
+use crate::counterpart::Counterpart;
 use crate::groups::{self, Groups};
 use crate::replicated::ClusterRegistryError;
-use crate::rpc::{Function, decode_value, encode_value};
+use crate::rpc::Function;
 
 /// The scope of the process groups that list the nodes that offer a task.
 pub const SCOPE: &str = "tiebeam.tasks";
@@ -165,11 +166,12 @@ impl RemoteTasks {
         let host = TaskHost::start(node).await.map_err(OfferError::Start)?;
 
         let function = *function;
-        let entry: Entry = Arc::new(move |body| {
-            let argument = decode_value(function.name(), function.argument, &body)?;
+        let entry: Entry = Arc::new(move |system, caller, body| {
+            let counterpart = Counterpart::new(system, caller, function.name());
+            let argument = counterpart.decode(function.argument, &body)?;
             let work = run(argument);
             let format = Format::of(&body);
-            Some(work.map(move |result| encode_value(function.name(), function.result, format, &result)).boxed())
+            Some(work.map(move |result| counterpart.encode(function.result, format, &result)).boxed())
         });
 
         let functions = &node.tasks().functions;
@@ -216,14 +218,16 @@ impl RemoteTasks {
         let pid = self.choose(on, function.name())?;
         let _in_flight = node.tasks().track_task(pid.node);
         let timeout_ms = u32::try_from(timeout.as_millis()).unwrap_or(u32::MAX);
-        let body = encode_value(function.name(), function.argument, node.system().format_for([pid.node]), argument);
+        let counterpart = Counterpart::new(node.system(), pid.node, function.name());
+        let body = counterpart.encode(function.argument, counterpart.format(), argument);
         let body = body.ok_or_else(|| RemoteTaskError::Incompatible(function.name().to_owned()))?;
         let host = node.system().addr::<Host>(pid);
         let run = Run { function: function.name().to_owned(), body, timeout_ms };
         let answer = host.call(run).timeout(timeout.saturating_add(GRACE)).await;
         let answer = answer.map_err(|error| from_call_error(error, pid.node, function.name()))?;
         let bytes = answer.map_err(|failure| from_failure(failure, pid.node, function.name()))?;
-        decode_value(function.name(), function.result, &bytes)
+        counterpart
+            .decode(function.result, &bytes)
             .ok_or_else(|| RemoteTaskError::Incompatible(function.name().to_owned()))
     }
 

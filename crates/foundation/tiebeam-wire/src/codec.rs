@@ -12,7 +12,7 @@ mod writer;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use self::reader::Reader;
+pub(crate) use self::reader::Reader;
 pub(crate) use self::writer::Writer;
 
 /// The largest value that [`decode`] accepts, in bytes; the same as the largest frame.
@@ -51,8 +51,11 @@ pub enum DecodeError {
     /// The body is not a value of the requested type.
     #[error("value can't be decoded")]
     Body(#[source] bincode::error::DecodeError),
-    /// The fingerprint of a message is not that of the requested type.
-    #[error("sender uses another type for this message or its reply; hint: give a changed message a new tag")]
+    /// The type of a message is neither the requested type nor a version of it.
+    #[error(
+        "sender uses another type for this message or its reply; hint: add only fields with a default and optional \
+         arguments, or give a changed message a new tag or name"
+    )]
     OtherType,
     /// A message that describes itself is not a value of the requested type.
     #[error("{0}")]
@@ -123,7 +126,7 @@ pub fn try_encode<T: Serialize + ?Sized>(version: u8, value: &T) -> Result<Vec<u
 }
 
 /// Checks the version byte and returns the bytes after it.
-fn body(version: u8, bytes: &[u8]) -> Result<&[u8], DecodeError> {
+pub(crate) fn body(version: u8, bytes: &[u8]) -> Result<&[u8], DecodeError> {
     match bytes.split_first() {
         None => Err(DecodeError::Empty),
         Some((found, body)) if *found == version => Ok(body),

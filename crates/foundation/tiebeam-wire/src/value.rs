@@ -20,6 +20,7 @@ mod writer;
 
 use std::fmt::Display;
 
+use ciborium_ll::{Encoder, Header};
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde::{Deserialize, Serialize};
 
@@ -37,13 +38,24 @@ pub const DEPTH_MAX: usize = 128;
 /// The tag of a `Some` whose content is null: "tb" in ASCII. It isn't registered with IANA.
 const SOME_TAG: u64 = 0x7462;
 
+/// The item null, without the marker.
+pub(crate) const NULL: &[u8] = &[0xf6];
+
 /// Selects which fields a struct accepts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Fields {
     /// Those that its `Deserialize` accepts; usually it ignores unknown ones.
     Any,
-    /// Only its own, in its own order.
-    Exact,
+    /// Its own in its own order, and further ones only if none of its own is missing.
+    InOrder,
+}
+
+/// Says which form the types in a value have chosen.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Form {
+    HumanReadable,
+    /// That of [`codec`](crate::codec), from which the value was translated.
+    Compact,
 }
 
 /// Describes why a value could not be encoded. Retrying with the same value never helps.
@@ -116,11 +128,45 @@ pub fn is_marked(bytes: &[u8]) -> bool {
 /// # Errors
 /// [`EncodeError`] with the cause.
 pub fn encode<T: Serialize + ?Sized>(value: &T) -> Result<Vec<u8>, EncodeError> {
-    let mut bytes = Vec::with_capacity(128);
-    bytes.extend_from_slice(&MARKER);
-    let mut writer = Writer::new(bytes);
+    let mut writer = writer();
     value.serialize(&mut writer)?;
     Ok(writer.bytes)
+}
+
+/// Encodes like [`encode`], but writes each skipped field with the value undefined. The reader passes over those.
+pub(crate) fn encode_naming_skipped_fields<T: Serialize + ?Sized>(value: &T) -> Result<Vec<u8>, EncodeError> {
+    let mut writer = writer();
+    writer.names_skipped_fields = true;
+    value.serialize(&mut writer)?;
+    Ok(writer.bytes)
+}
+
+/// Encodes an array of items that are encoded already, without their markers.
+pub(crate) fn join_array(items: &[&[u8]]) -> Vec<u8> {
+    let mut bytes = MARKER.to_vec();
+    Encoder::from(&mut bytes).push(Header::Array(Some(items.len()))).expect("writing to memory doesn't fail");
+    bytes.extend(items.concat());
+    bytes
+}
+
+/// Returns the items of an encoded array, without markers.
+pub(crate) fn split_array(bytes: &[u8]) -> Result<Vec<&[u8]>, DecodeError> {
+    let mut reader = reader(bytes, Fields::Any)?;
+    let Header::Array(Some(length)) = reader.header()? else { return Err(DecodeError::Malformed) };
+
+    let mut items = Vec::new();
+    for _ in 0..length {
+        let before = reader.rest;
+        IgnoredAny::deserialize(&mut reader)?;
+        items.push(&before[..before.len() - reader.rest.len()]);
+    }
+    Ok(items)
+}
+
+fn writer() -> Writer {
+    let mut bytes = Vec::with_capacity(128);
+    bytes.extend_from_slice(&MARKER);
+    Writer::new(bytes)
 }
 
 /// Encodes like [`encode`], and checks that `T` can decode the result. For values that are stored.
@@ -138,11 +184,12 @@ pub fn encode_readable<T: Serialize + DeserializeOwned>(value: &T) -> Result<Vec
 /// # Errors
 /// [`DecodeError`] with the cause.
 pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, DecodeError> {
-    decode_with(bytes, Fields::Any)
+    decode_with(bytes, Fields::Any, Form::HumanReadable)
 }
 
-pub(crate) fn decode_with<T: DeserializeOwned>(bytes: &[u8], fields: Fields) -> Result<T, DecodeError> {
+pub(crate) fn decode_with<T: DeserializeOwned>(bytes: &[u8], fields: Fields, form: Form) -> Result<T, DecodeError> {
     let mut reader = reader(bytes, fields)?;
+    reader.form = form;
     let value = T::deserialize(&mut reader)?;
     match reader.rest.len() {
         0 => Ok(value),
@@ -150,16 +197,19 @@ pub(crate) fn decode_with<T: DeserializeOwned>(bytes: &[u8], fields: Fields) -> 
     }
 }
 
-/// Checks that the encoded value `kept` has each field of `original`, at least as often.
-pub(crate) fn check_fields_kept(original: &[u8], kept: &[u8]) -> Result<(), DecodeError> {
-    if original == kept {
-        return Ok(());
+/// Returns the text keys that the encoded value `one` has more often than `other`.
+pub(crate) fn keys_missing_from<'a>(one: &'a [u8], other: &[u8]) -> Result<Vec<&'a str>, DecodeError> {
+    if one == other {
+        return Ok(Vec::new());
     }
-    let mut kept = sorted_keys(kept)?.into_iter();
-    match sorted_keys(original)?.into_iter().find(|key| !kept.any(|other| other == *key)) {
-        Some(key) => Err(DecodeError::Mismatch { reason: format!("field `{key}` would be lost") }),
-        None => Ok(()),
-    }
+
+    let mut others = sorted_keys(other)?.into_iter().peekable();
+    let mut missing = sorted_keys(one)?;
+    missing.retain(|key| {
+        while others.next_if(|other| other < key).is_some() {}
+        others.next_if(|other| other == key).is_none()
+    });
+    Ok(missing)
 }
 
 /// Returns the text keys of all maps in a value. They are sorted, because the order of a hash map changes.

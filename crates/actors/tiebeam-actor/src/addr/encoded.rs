@@ -41,7 +41,7 @@ impl Receiver {
         let system = self.system;
         let schema = entry.schemas.reply;
         let decode_reply = entry.decode_reply;
-        Ok(reply.map(move |reply| remote::decode(&system, schema, decode_reply, &reply?)).boxed())
+        Ok(reply.map(move |reply| remote::decode(&system, system.node(), schema, decode_reply, &reply?)).boxed())
     }
 
     pub(super) fn cast<A: Actor, M: 'static>(self, message: &M) -> Sending<()> {

@@ -7,10 +7,11 @@ use std::any::Any;
 
 use bytes::Bytes;
 use tiebeam_wire::codec::VALUE_BYTES_MAX;
-use tiebeam_wire::message::{Format, Schema};
+use tiebeam_wire::message::{Format, Schema, remove_shape};
 use tiebeam_wire::{Instant, NodeId};
 
 use crate::message::{DecodeReply, Encoder, table_of};
+use crate::message_types::note_mismatch;
 use crate::raw::transfer::{self, MovedCall, Transfer};
 use crate::remote::RemoteSignal;
 use crate::system::RemoteRoom;
@@ -104,7 +105,7 @@ pub(super) async fn call<A: Actor, M: Send + 'static, R: Send + 'static>(
     drop(message);
 
     let reply = send_call(system, node, to, entry.tag, encoded, deadline).await?;
-    decode(system, entry.schemas.reply, entry.decode_reply, &reply)
+    decode(system, node, entry.schemas.reply, entry.decode_reply, &reply)
 }
 
 /// Calls with a message that its sender has encoded, and returns the encoded reply.
@@ -116,7 +117,10 @@ pub(super) async fn call_encoded(
     deadline: Instant,
 ) -> Result<Bytes, CallError> {
     let encoded = Encoded { system, body, moved_calls: Vec::new() };
-    send_call(system, to.node, Dest::Pid(to), tag, encoded, deadline).await
+    let mut reply = send_call(system, to.node, Dest::Pid(to), tag, encoded, deadline).await?;
+    // The sender may have been built before there were shapes.
+    remove_shape(&mut reply);
+    Ok(reply)
 }
 
 /// Sends a call once the receiver's mailbox has room, and waits for the encoded reply. Both waits end at `deadline`.
@@ -152,6 +156,7 @@ async fn send_call(
 /// Decodes the reply to a call.
 pub(super) fn decode<R: 'static>(
     system: &System,
+    from: NodeId,
     schema: Schema,
     decode_reply: DecodeReply,
     body: &[u8],
@@ -159,6 +164,7 @@ pub(super) fn decode<R: 'static>(
     let decoded = transfer::enter(&Transfer::received(system, body), || decode_reply(schema, body));
     let reply: Box<dyn Any + Send> = decoded.map_err(|error| {
         tracing::warn!(reply = std::any::type_name::<R>(), %error, "could not decode a reply from another node");
+        note_mismatch(system, std::any::type_name::<R>(), from);
         // Not `Incompatible`, which promises that the handler didn't run.
         CallError::Unanswered
     })?;

@@ -17,6 +17,7 @@ use tiebeam_wire::NodeId;
 use tiebeam_wire::codec::{self, VALUE_BYTES_MAX};
 use tokio::sync::oneshot;
 
+use crate::message_types::describe_for;
 use crate::process::Process;
 use crate::relations::RemoteSpawner;
 use crate::remote::CODEC_VERSION;
@@ -64,10 +65,11 @@ async fn request_start<A: Actor, Q: Serialize>(
 ) -> Result<(Addr<A>, Ref), SpawnError> {
     let encoding = offer.args;
     let offer = offer.name();
-    let args = encoding.encode(system.format_for([node]), &args).map(Bytes::from).map_err(|error| {
+    let mut args = encoding.encode(system.format_for([node]), &args).map(Bytes::from).map_err(|error| {
         tracing::warn!(%node, offer, %error, "could not send the arguments of an actor");
         SpawnError::Incompatible { node, offer }
     })?;
+    describe_for(&system, &[node], &mut args);
 
     let (process, attachment) = attach_to.unzip();
     let pid = process.as_ref().map_or_else(|| system.sender(), |process| process.pid());

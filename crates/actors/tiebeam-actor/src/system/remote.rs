@@ -165,19 +165,7 @@ impl System {
         body: Bytes,
         timeout: Duration,
     ) -> Result<impl Future<Output = Result<Bytes, CallError>> + Send + use<>, CallError> {
-        let process = self.process(to).ok_or(CallError::NoProc)?;
-        let mut pending = self.begin_call(self.node(), &Dest::Pid(to))?;
-
-        let deadline = tiebeam_world::now() + timeout;
-        let caller = RemoteCaller { callee: to.serial, caller: self.root(), call: pending.call, deadline };
-        let inbound = InboundMessage { tag, body, caller: Some(caller), trace: None };
-        process.try_deliver(inbound, MailboxLimit::Normal).map_err(|rejected| rejected.error)?;
-
-        Ok(async move {
-            let left = deadline.since(tiebeam_world::now());
-            let answer = tiebeam_world::timeout(left, &mut pending.answer).await.map_err(|_| CallError::Timeout)?;
-            answer.unwrap_or(Err(CallError::Unanswered))
-        })
+        forward_call_from(self, self.node(), to, tag, body, timeout)
     }
 
     /// Passes an encoded cast to an actor of this node.
@@ -186,10 +174,7 @@ impl System {
     /// Those that [`System::forward_call`] returns at once.
     #[doc(hidden)]
     pub fn forward_cast(&self, to: Pid, tag: u32, body: Bytes) -> Result<(), CallError> {
-        let process = self.process(to).ok_or(CallError::NoProc)?;
-        let inbound = InboundMessage { tag, body, caller: None, trace: None };
-        process.try_deliver(inbound, MailboxLimit::Normal).map_err(|rejected| rejected.error)?;
-        Ok(())
+        forward_cast_from(self, self.node(), to, tag, body)
     }
 
     /// Declares the connection to an incarnation of `node` lost. All links, monitors and calls across it end once with
@@ -380,7 +365,7 @@ impl System {
         // A caller gets an error if the mailbox is full. The sender of a cast can't get one, so casts may exceed the
         // limit.
         let limit = if caller.is_some() { MailboxLimit::Normal } else { MailboxLimit::Extended };
-        match process.try_deliver(InboundMessage { tag, body, caller, trace }, limit) {
+        match process.try_deliver(InboundMessage { from: from.node, tag, body, caller, trace }, limit) {
             Ok(Delivered::WithinLimit) => {}
             Ok(Delivered::AboveLimit) => {
                 self.report_full(pid, from);
@@ -421,6 +406,44 @@ impl System {
     fn calls(&self) -> MutexGuard<'_, PendingCalls> {
         lock(&self.inner.calls)
     }
+}
+
+/// As [`System::forward_call`], for a message that the node `from` has encoded.
+///
+/// # Errors
+/// As [`System::forward_call`].
+pub fn forward_call_from(
+    system: &System,
+    from: NodeId,
+    to: Pid,
+    tag: u32,
+    body: Bytes,
+    timeout: Duration,
+) -> Result<impl Future<Output = Result<Bytes, CallError>> + Send + use<>, CallError> {
+    let process = system.process(to).ok_or(CallError::NoProc)?;
+    let mut pending = system.begin_call(system.node(), &Dest::Pid(to))?;
+
+    let deadline = tiebeam_world::now() + timeout;
+    let caller = RemoteCaller { callee: to.serial, caller: system.root(), call: pending.call, deadline };
+    let inbound = InboundMessage { from, tag, body, caller: Some(caller), trace: None };
+    process.try_deliver(inbound, MailboxLimit::Normal).map_err(|rejected| rejected.error)?;
+
+    Ok(async move {
+        let left = deadline.since(tiebeam_world::now());
+        let answer = tiebeam_world::timeout(left, &mut pending.answer).await.map_err(|_| CallError::Timeout)?;
+        answer.unwrap_or(Err(CallError::Unanswered))
+    })
+}
+
+/// As [`System::forward_cast`], for a message that the node `from` has encoded.
+///
+/// # Errors
+/// As [`System::forward_cast`].
+pub fn forward_cast_from(system: &System, from: NodeId, to: Pid, tag: u32, body: Bytes) -> Result<(), CallError> {
+    let process = system.process(to).ok_or(CallError::NoProc)?;
+    let inbound = InboundMessage { from, tag, body, caller: None, trace: None };
+    process.try_deliver(inbound, MailboxLimit::Normal).map_err(|rejected| rejected.error)?;
+    Ok(())
 }
 
 /// Converts a signal to its wire format. Returns `None` for signals that never leave their node.

@@ -173,12 +173,13 @@ pub(crate) fn pair_hash(edge: NodeId, core: NodeId) -> u64 {
     bits ^ (bits >> 31)
 }
 
-/// Returns the sender of a message to groups or topics, or `None` for other messages.
+/// Returns the sender of a message that cores forward, or `None` for other messages.
 const fn sender_of(frame: &Multicast) -> Option<ReplicaId> {
     match frame {
-        Multicast::Broadcast { from, .. } | Multicast::Publish { from, .. } => {
-            Some(ReplicaId::new(from.node, from.incarnation))
-        }
+        Multicast::Broadcast { from, .. }
+        | Multicast::Publish { from, .. }
+        | Multicast::AskForType { from, .. }
+        | Multicast::HasType { from, .. } => Some(ReplicaId::new(from.node, from.incarnation)),
         Multicast::Forward { .. } | Multicast::Forwarded { .. } | Multicast::VotersReached { .. } => None,
     }
 }

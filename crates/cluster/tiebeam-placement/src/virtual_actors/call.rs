@@ -8,6 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use tiebeam_actor::message_types::{describe_for, note_mismatch};
 use tiebeam_actor::{Actor, CallError, Dispatch, MessageTable};
 use tiebeam_registry::replicated::NAME_BYTES_MAX;
 use tiebeam_wire::message::Format;
@@ -84,13 +85,14 @@ where
         let encode = encoder::<A, M>(self.message);
         let timeout = self.timeout;
         async move {
-            let answer = to.send(Mode::Call, encode, timeout).await?;
+            let (host, answer) = to.send(Mode::Call, encode, timeout).await?;
             MessageTable::<A>::decode_answer::<M, Of>(&answer).ok_or_else(|| {
                 tracing::warn!(
                     kind = to.kind,
                     reply = std::any::type_name::<A::Answer>(),
                     "could not decode a response"
                 );
+                note_mismatch(to.node.system(), std::any::type_name::<A::Answer>(), host);
                 // Not `Incompatible`, which promises that the handler didn't run.
                 VirtualError::Unanswered
             })
@@ -117,7 +119,7 @@ where
 }
 
 impl<A: Actor> VirtualRef<A> {
-    async fn send(&self, mode: Mode, encode: Encode, timeout: Duration) -> Result<Bytes, VirtualError> {
+    async fn send(&self, mode: Mode, encode: Encode, timeout: Duration) -> Result<Answer, VirtualError> {
         let sent = self.send_to_host(mode, encode, timeout).await;
         // Not at the start, where a yield would let later messages overtake this one.
         tiebeam_world::consume_budget().await;
@@ -125,7 +127,7 @@ impl<A: Actor> VirtualRef<A> {
     }
 
     /// Sends a message to the actor's host, and repeats that while no host accepts it.
-    async fn send_to_host(&self, mode: Mode, mut encode: Encode, timeout: Duration) -> Result<Bytes, VirtualError> {
+    async fn send_to_host(&self, mode: Mode, mut encode: Encode, timeout: Duration) -> Result<Answer, VirtualError> {
         let (tag, checked) = encode(Format::Checked).ok_or(VirtualError::Incompatible)?;
         let size = self.key.len();
         if size > NAME_BYTES_MAX {
@@ -152,12 +154,13 @@ impl<A: Actor> VirtualRef<A> {
                 return Err(VirtualError::NotTaken);
             }
 
-            let body = match self.node.system().format_for([host]) {
+            let mut body = match self.node.system().format_for([host]) {
                 Format::Checked => checked.clone(),
                 Format::Plain => encode(Format::Plain).ok_or(VirtualError::Incompatible)?.1.into(),
             };
             let sent = match ring.gateway(host).filter(|_| host != self.node.me().node) {
                 Some(gateway) => {
+                    describe_for(self.node.system(), &[host], &mut body);
                     let deliver = Deliver {
                         kind: self.kind.to_owned(),
                         key: self.key.clone(),
@@ -175,7 +178,7 @@ impl<A: Actor> VirtualRef<A> {
             match self.classify(sent, host)? {
                 Attempt::Answered(answer) => {
                     lock(&hosts.last_owners).insert(owner_key, host);
-                    return Ok(answer);
+                    return Ok((host, answer));
                 }
                 Attempt::Elsewhere(node) => {
                     tracing::debug!(
@@ -226,7 +229,7 @@ impl<A: Actor> VirtualRef<A> {
             &self.node,
             self.kind,
             &self.key,
-            IncomingMessage { mode, tag, body, deadline: until, answer },
+            IncomingMessage { from: self.node.me().node, mode, tag, body, deadline: until, answer },
         );
         let left = until.since(tiebeam_world::now());
         match tiebeam_world::timeout(left, answered).await {
@@ -243,6 +246,9 @@ type Encode = Box<dyn FnMut(Format) -> Option<(u32, Vec<u8>)> + Send>;
 fn encoder<A: Actor, M: Send + 'static>(message: M) -> Encode {
     Box::new(move |format| MessageTable::<A>::encode_as(format, &message))
 }
+
+/// The node that has answered, and its encoded reply.
+type Answer = (NodeId, Bytes);
 
 enum Attempt {
     Answered(Bytes),

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
+use tiebeam_actor::message_types::{caller_of, describe_for};
 use tiebeam_actor::{Actor, CallError, Ctx, Deferred, ExitReason, Handler, MessageTable, ReplyTo};
 use tiebeam_wire::NodeId;
 
@@ -80,7 +81,17 @@ impl Deferred<Deliver> for Gateway {
         let Some(node) = self.node.upgrade() else { return };
         let Deliver { kind, key, mode, tag, body, timeout_ms } = deliver;
         let deadline = tiebeam_world::now() + Duration::from_millis(u64::from(timeout_ms));
-        let message = IncomingMessage { mode, tag, body, deadline, answer: Box::new(|answer| reply_to.send(answer)) };
+
+        let system = node.system().clone();
+        let from = caller_of(&system, &reply_to);
+        let answer = Box::new(move |mut answer: Self::Reply| {
+            if let Ok(reply) = &mut answer {
+                describe_for(&system, &[from], reply);
+            }
+            reply_to.send(answer);
+        });
+
+        let message = IncomingMessage { from, mode, tag, body, deadline, answer };
         super::host::deliver(&node, &kind, &key, message);
     }
 }

@@ -11,6 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::{BoxFuture, join_all};
+use tiebeam_actor::message_types::{forward_call_from, forward_cast_from};
 use tiebeam_actor::{Addr, CallError, ExitReason, Pid, Starter};
 use tiebeam_registry::context::spawn;
 use tiebeam_registry::groups::{self, Groups, GroupsContext};
@@ -38,6 +39,8 @@ const ACTIVATE_TAG: u32 = u32::MAX;
 
 /// A message to a virtual actor of this node.
 pub(crate) struct IncomingMessage {
+    /// The node that has encoded the message.
+    pub(super) from: NodeId,
     pub(super) mode: Mode,
     pub(super) tag: u32,
     pub(super) body: Bytes,
@@ -402,8 +405,10 @@ fn forward_to_actor(
     let system = &node.system();
     let body = message.body.clone();
     let forwarded = match message.mode {
-        Mode::Cast => system.forward_cast(pid, message.tag, body).map(|()| None),
-        Mode::Call => system.forward_call(pid, message.tag, body, message.deadline.since(now)).map(Some),
+        Mode::Cast => forward_cast_from(system, message.from, pid, message.tag, body).map(|()| None),
+        Mode::Call => {
+            forward_call_from(system, message.from, pid, message.tag, body, message.deadline.since(now)).map(Some)
+        }
     };
 
     match forwarded {

@@ -8,6 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
+use tiebeam_actor::message_types::caller_of;
 use tiebeam_actor::task::TaskError;
 use tiebeam_actor::{
     Actor, Addr, ChildError, Ctx, Deferred, DynamicSpec, ExitReason, MessageTable, ReplyTo, System, TaskSupervisor,
@@ -19,9 +20,9 @@ use super::TASKS_MAX;
 use crate::context::spawn;
 use crate::groups::GroupsContext;
 
-/// Decodes the argument and returns the future that runs the function, or `None` if decoding fails. The future returns
+/// Decodes the argument from a node, and returns the future that runs the function, or `None` if decoding fails. The future returns
 /// `None` if the result can't be encoded.
-pub(crate) type Entry = Arc<dyn Fn(Bytes) -> Option<BoxFuture<'static, Option<Bytes>>> + Send + Sync>;
+pub(crate) type Entry = Arc<dyn Fn(&System, NodeId, Bytes) -> Option<BoxFuture<'static, Option<Bytes>>> + Send + Sync>;
 
 /// A node that runs tasks for others.
 pub trait TasksContext: GroupsContext {
@@ -139,9 +140,11 @@ impl Deferred<Run> for Host {
         let Some(entry) = entry else { return reply_to.send(Err(Failure::NoFunction)) };
 
         let body = run.body;
+        let system = ctx.system().clone();
+        let caller = caller_of(&system, &reply_to);
         // Decode within the task as well: this runs the user's code, which may panic.
         let work = async move {
-            match entry(body) {
+            match entry(&system, caller, body) {
                 Some(work) => work.await.ok_or(Failure::Incompatible),
                 None => Err(Failure::Incompatible),
             }

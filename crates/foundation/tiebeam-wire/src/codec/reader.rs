@@ -13,17 +13,17 @@ use serde::de::{
 use super::byte_vectors;
 
 /// Deserializes values from the unread part of a slice.
-pub(super) struct Reader<'de> {
+pub(crate) struct Reader<'de> {
     rest: &'de [u8],
 }
 
 impl<'de> Reader<'de> {
-    pub(super) const fn new(bytes: &'de [u8]) -> Self {
+    pub(crate) const fn new(bytes: &'de [u8]) -> Self {
         Self { rest: bytes }
     }
 
     /// Returns the number of unread bytes.
-    pub(super) const fn left(&self) -> usize {
+    pub(crate) const fn left(&self) -> usize {
         self.rest.len()
     }
 

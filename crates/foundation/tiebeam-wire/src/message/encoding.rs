@@ -51,7 +51,8 @@ impl<T> Encoding<T> {
     {
         let decode = self.checked.map_or(Schema::decode::<T> as Decode<T>, |(_, decode)| decode);
         // Examining a type runs its `Deserialize` with sample data, so it is done only for a comparison.
-        decode(if super::fingerprint(bytes) == 0 { Schema::UNKNOWN } else { Schema::of::<T>() }, bytes)
+        let (_, message) = super::split_shape(bytes);
+        decode(if super::fingerprint(message) == 0 { Schema::UNKNOWN } else { Schema::of::<T>() }, bytes)
     }
 }
 

@@ -5,6 +5,7 @@
 
 use std::any::type_name;
 use std::cell::Cell;
+use std::hash::{Hash, Hasher};
 
 use serde::de::value::{BorrowedStrDeserializer, Error};
 use serde::de::{
@@ -12,15 +13,19 @@ use serde::de::{
     Visitor,
 };
 
+use super::shape::Scalar;
+
 type Names = &'static [&'static str];
 
 /// What a type asks a deserializer for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
-    Scalar(&'static str),
+    Scalar(Scalar),
     Bytes,
     /// The type needs a format that describes itself.
     Any,
+    /// As `Any`, and serde buffers the value to try it on several types.
+    Buffered,
     Option,
     Newtype,
     Seq,
@@ -30,16 +35,36 @@ pub(super) enum Kind {
     Enum(Names),
 }
 
-/// A part of a type.
+/// What a run is to find out about the part at the end of its path.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Part {
+pub(super) enum Question {
+    Kind,
+    /// Whether the part, a struct, has no default for the field with this index.
+    IsRequired {
+        field: usize,
+    },
+}
+
+/// What a run has found out about a part of a type.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Finding {
     pub(super) kind: Kind,
     /// Identifies a named type within this program, so that a recursive one is visited once.
     pub(super) type_name: Option<&'static str>,
+    /// Identifies the last field or variant on the path within its parent. All its aliases have the same number.
+    pub(super) member: Option<u64>,
+    /// The answer to [`Question::IsRequired`].
+    pub(super) is_required: bool,
 }
 
-/// Returns the part at the end of a path, or `None` if it can't be reached.
-pub(super) type Find = fn(&[usize]) -> Option<Part>;
+impl Finding {
+    pub(super) const fn of(kind: Kind, type_name: Option<&'static str>) -> Self {
+        Self { kind, type_name, member: None, is_required: false }
+    }
+}
+
+/// Examines the part at the end of a path. Returns `None` if it can't be reached.
+pub(super) type Find = fn(&[usize], Question) -> Option<Finding>;
 
 /// The texts that are offered to the elements of a tuple before the one on the path: a number, a time and a URL.
 const SAMPLE_TEXTS: [&str; 3] = ["1", "1970-01-01T00:00:00Z", "a:b"];
@@ -47,22 +72,65 @@ const SAMPLE_TEXTS: [&str; 3] = ["1", "1970-01-01T00:00:00Z", "a:b"];
 const SAMPLE_DEPTH_MAX: u8 = 32;
 
 /// The [`Find`] of `T`.
-pub(super) fn find<T: DeserializeOwned>(path: &[usize]) -> Option<Part> {
+pub(super) fn find<T: DeserializeOwned>(path: &[usize], question: Question) -> Option<Finding> {
     SAMPLE_TEXTS.into_iter().find_map(|text| {
-        let found = Cell::new(None);
-        let probe = Probe { path: Some(path), found: &found, text, depth: 0 };
+        let run = Run { question, text, found: Cell::new(None), member: Cell::new(None) };
+        let probe = Probe { path: Some(path), run: &run, depth: 0 };
         // A hand-written `Deserialize` may panic at a sample. That hides a part, as an error does.
         drop(std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| T::deserialize(probe).is_ok())));
-        found.get()
+        run.found.get()
     })
+}
+
+/// One run of a `Deserialize`.
+struct Run {
+    question: Question,
+    /// The sample of a text.
+    text: &'static str,
+    found: Cell<Option<Finding>>,
+    /// The last field or variant on the path so far.
+    member: Cell<Option<u64>>,
+}
+
+impl Run {
+    /// Notes the key that the name of a field or a variant has given. A derived key is a small enum without data.
+    fn note_member<K>(&self, key: &K) {
+        let mut number = DiscriminantReader(0);
+        std::mem::discriminant(key).hash(&mut number);
+        self.member.set((size_of::<K>() <= 2).then_some(number.0));
+    }
+
+    /// Notes how a struct has taken samples for its first `field` fields, and none for the others.
+    fn note_omission(&self, field: usize, error: Option<&Error>) {
+        let error = error.map(Error::to_string);
+        // Any other error means that a sample didn't fit.
+        if error.as_ref().is_none_or(|error| error.starts_with("invalid length")) {
+            let is_required = error.is_some_and(|error| error.starts_with(&format!("invalid length {field},")));
+            self.found.set(Some(Finding { is_required, ..Finding::of(Kind::Any, None) }));
+        }
+    }
+}
+
+/// Turns a discriminant into a number, for which the standard library has no other way.
+struct DiscriminantReader(u64);
+
+impl Hasher for DiscriminantReader {
+    fn finish(&self) -> u64 {
+        self.0
+    }
+
+    fn write(&mut self, bytes: &[u8]) {
+        for byte in bytes {
+            self.0 = self.0.rotate_left(8) ^ u64::from(*byte);
+        }
+    }
 }
 
 #[derive(Clone, Copy)]
 struct Probe<'a> {
     /// The rest of the path. `None` beside the path, where the probe yields a sample value.
     path: Option<&'a [usize]>,
-    found: &'a Cell<Option<Part>>,
-    text: &'static str,
+    run: &'a Run,
     depth: u8,
 }
 
@@ -71,7 +139,8 @@ impl<'a> Probe<'a> {
     fn enter(self, kind: Kind, type_name: Option<&'static str>) -> Result<Children<'a>, Error> {
         let (target, probe) = match self.path {
             Some([]) => {
-                self.found.set(self.found.get().or(Some(Part { kind, type_name })));
+                let finding = Finding { member: self.run.member.get(), ..Finding::of(kind, type_name) };
+                self.run.found.set(self.run.found.get().or(Some(finding)));
                 return Err(Error::custom("the path ends here"));
             }
             Some([target, rest @ ..]) => (Some(*target), Self { path: Some(rest), ..self }),
@@ -87,6 +156,12 @@ impl<'a> Probe<'a> {
     }
 
     fn fields<'de, V: Visitor<'de>>(self, names: Names, of: Option<&'static str>, visitor: V) -> Visited<'de, V> {
+        if let (Some([]), Question::IsRequired { field }) = (self.path, self.run.question) {
+            let samples = Children { probe: Self { path: None, ..self }, target: None, names, next: 0, count: field };
+            self.run.note_omission(field, visitor.visit_seq(samples).err().as_ref());
+            return Err(Error::custom("the path ends here"));
+        }
+
         let children = self.enter(Kind::Struct(names), of)?;
         // By name, a field is reached without samples for those before it.
         if children.target.is_some() { visitor.visit_map(children) } else { visitor.visit_seq(children) }
@@ -112,31 +187,36 @@ impl<'de> Deserializer<'de> for Probe<'_> {
     }
 
     leaves! {
-        deserialize_bool: Kind::Scalar("bool") => visit_bool(false);
-        deserialize_u8: Kind::Scalar("u8") => visit_u8(1);
-        deserialize_u16: Kind::Scalar("u16") => visit_u16(1);
-        deserialize_u32: Kind::Scalar("u32") => visit_u32(1);
-        deserialize_u64: Kind::Scalar("u64") => visit_u64(1);
-        deserialize_u128: Kind::Scalar("u128") => visit_u128(1);
-        deserialize_i8: Kind::Scalar("i8") => visit_i8(1);
-        deserialize_i16: Kind::Scalar("i16") => visit_i16(1);
-        deserialize_i32: Kind::Scalar("i32") => visit_i32(1);
-        deserialize_i64: Kind::Scalar("i64") => visit_i64(1);
-        deserialize_i128: Kind::Scalar("i128") => visit_i128(1);
-        deserialize_f32: Kind::Scalar("f32") => visit_f32(1.0);
-        deserialize_f64: Kind::Scalar("f64") => visit_f64(1.0);
-        deserialize_char: Kind::Scalar("char") => visit_char('1');
-        deserialize_unit: Kind::Scalar("unit") => visit_unit();
+        deserialize_bool: Kind::Scalar(Scalar::Bool) => visit_bool(false);
+        deserialize_u8: Kind::Scalar(Scalar::U8) => visit_u8(1);
+        deserialize_u16: Kind::Scalar(Scalar::U16) => visit_u16(1);
+        deserialize_u32: Kind::Scalar(Scalar::U32) => visit_u32(1);
+        deserialize_u64: Kind::Scalar(Scalar::U64) => visit_u64(1);
+        deserialize_u128: Kind::Scalar(Scalar::U128) => visit_u128(1);
+        deserialize_i8: Kind::Scalar(Scalar::I8) => visit_i8(1);
+        deserialize_i16: Kind::Scalar(Scalar::I16) => visit_i16(1);
+        deserialize_i32: Kind::Scalar(Scalar::I32) => visit_i32(1);
+        deserialize_i64: Kind::Scalar(Scalar::I64) => visit_i64(1);
+        deserialize_i128: Kind::Scalar(Scalar::I128) => visit_i128(1);
+        deserialize_f32: Kind::Scalar(Scalar::F32) => visit_f32(1.0);
+        deserialize_f64: Kind::Scalar(Scalar::F64) => visit_f64(1.0);
+        deserialize_char: Kind::Scalar(Scalar::Char) => visit_char('1');
+        deserialize_unit: Kind::Scalar(Scalar::Unit) => visit_unit();
         deserialize_bytes: Kind::Bytes => visit_bytes(&[1; 16]);
         deserialize_byte_buf: Kind::Bytes => visit_bytes(&[1; 16]);
-        deserialize_any: Kind::Any => visit_unit();
         deserialize_identifier: Kind::Any => visit_unit();
         deserialize_ignored_any: Kind::Any => visit_unit();
     }
 
+    fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Visited<'de, V> {
+        let is_buffered = type_name::<V>().contains("::ContentVisitor");
+        self.enter(if is_buffered { Kind::Buffered } else { Kind::Any }, None)?;
+        visitor.visit_unit()
+    }
+
     fn deserialize_str<V: Visitor<'de>>(self, visitor: V) -> Visited<'de, V> {
-        self.enter(Kind::Scalar("str"), None)?;
-        visitor.visit_borrowed_str(self.text)
+        self.enter(Kind::Scalar(Scalar::Str), None)?;
+        visitor.visit_borrowed_str(self.run.text)
     }
 
     fn deserialize_string<V: Visitor<'de>>(self, visitor: V) -> Visited<'de, V> {
@@ -217,7 +297,9 @@ impl<'de> MapAccess<'de> for Children<'_> {
             Some(target) => {
                 self.next = target;
                 self.count = target + 1;
-                seed.deserialize(BorrowedStrDeserializer::new(self.names[target])).map(Some)
+                let key = seed.deserialize(BorrowedStrDeserializer::<Error>::new(self.names[target]))?;
+                self.probe.run.note_member(&key);
+                Ok(Some(key))
             }
             None => self.next_element_seed(seed),
         }
@@ -234,7 +316,11 @@ impl<'de, 'a> EnumAccess<'de> for Children<'a> {
 
     fn variant_seed<V: DeserializeSeed<'de>>(self, seed: V) -> Result<(V::Value, Probe<'a>), Error> {
         let name = self.names.get(self.target.unwrap_or(0)).ok_or_else(|| Error::custom("the enum is empty"))?;
-        Ok((seed.deserialize(BorrowedStrDeserializer::<Error>::new(name))?, self.probe))
+        let key = seed.deserialize(BorrowedStrDeserializer::<Error>::new(name))?;
+        if self.target.is_some() {
+            self.probe.run.note_member(&key);
+        }
+        Ok((key, self.probe))
     }
 }
 
@@ -242,7 +328,7 @@ impl<'de> VariantAccess<'de> for Probe<'_> {
     type Error = Error;
 
     fn unit_variant(self) -> Result<(), Error> {
-        self.enter(Kind::Scalar("unit"), None).map(drop)
+        self.enter(Kind::Scalar(Scalar::Unit), None).map(drop)
     }
 
     fn newtype_variant_seed<T: DeserializeSeed<'de>>(self, seed: T) -> Result<T::Value, Error> {

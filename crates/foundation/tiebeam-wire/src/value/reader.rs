@@ -7,7 +7,7 @@ use serde::de::{
 };
 use serde::forward_to_deserialize_any;
 
-use super::{DEPTH_MAX, DecodeError, Fields, SOME_TAG};
+use super::{DEPTH_MAX, DecodeError, Fields, Form, SOME_TAG};
 
 type Names = &'static [&'static str];
 type Visited<'de, V> = Result<<V as Visitor<'de>>::Value, DecodeError>;
@@ -17,6 +17,7 @@ pub(super) struct Reader<'de> {
     pub(super) rest: &'de [u8],
     /// The keys of maps that were text, if they are collected.
     pub(super) keys: Option<Vec<&'de str>>,
+    pub(super) form: Form,
     fields: Fields,
     depth: usize,
     /// How many options and newtypes were entered since the last header. A recursive type can enter them for ever.
@@ -25,7 +26,7 @@ pub(super) struct Reader<'de> {
 
 impl<'de> Reader<'de> {
     pub(super) const fn new(bytes: &'de [u8], fields: Fields) -> Self {
-        Self { rest: bytes, keys: None, fields, depth: 0, wrappers: 0 }
+        Self { rest: bytes, keys: None, form: Form::HumanReadable, fields, depth: 0, wrappers: 0 }
     }
 
     fn peek(&self) -> Result<Header, DecodeError> {
@@ -38,9 +39,23 @@ impl<'de> Reader<'de> {
         ahead.text(length).ok()
     }
 
-    fn header(&mut self) -> Result<Header, DecodeError> {
+    pub(super) fn header(&mut self) -> Result<Header, DecodeError> {
         self.wrappers = 0;
         Decoder::from(&mut self.rest).pull().map_err(|_| DecodeError::Malformed)
+    }
+
+    /// Passes over a field that its sender has skipped, if one follows, and returns its name.
+    fn take_skipped_field(&mut self) -> Option<&'de str> {
+        let mut ahead = Self::new(self.rest, self.fields);
+        let Ok(Header::Text(Some(length))) = ahead.header() else { return None };
+        let name = ahead.take(length).ok()?;
+        if ahead.header().ok()? != Header::Simple(simple::UNDEFINED) {
+            return None;
+        }
+
+        let name = std::str::from_utf8(name).ok()?;
+        self.rest = ahead.rest;
+        Some(name)
     }
 
     fn take(&mut self, length: usize) -> Result<&'de [u8], DecodeError> {
@@ -79,8 +94,9 @@ impl<'de> Reader<'de> {
         visit: impl FnOnce(&mut Items<'_, 'de>) -> Result<T, DecodeError>,
     ) -> Result<T, DecodeError> {
         self.descend(|reader| {
-            let mut items = Items { reader, left, names };
+            let mut items = Items { reader, left, order: names.map(FieldOrder::new) };
             let value = visit(&mut items)?;
+            items.order.as_ref().map_or(Ok(()), FieldOrder::check_end)?;
             if items.advance()? { Err(DecodeError::custom("it has too many items")) } else { Ok(value) }
         })
     }
@@ -100,6 +116,10 @@ fn other_kind<'de, V: Visitor<'de>>(visitor: &V) -> Visited<'de, V> {
 
 impl<'de> Deserializer<'de> for &mut Reader<'de> {
     type Error = DecodeError;
+
+    fn is_human_readable(&self) -> bool {
+        self.form == Form::HumanReadable
+    }
 
     forward_to_deserialize_any! {
         bool u8 u16 u32 u64 u128 i8 i16 i32 i64 i128 char str string bytes byte_buf unit unit_struct tuple tuple_struct
@@ -167,7 +187,7 @@ impl<'de> Deserializer<'de> for &mut Reader<'de> {
     // The visitor of a struct would take the items of an array for its fields.
     fn deserialize_struct<V: Visitor<'de>>(self, _: &'static str, names: Names, visitor: V) -> Visited<'de, V> {
         let Header::Map(length) = self.header()? else { return other_kind(&visitor) };
-        let names = (self.fields == Fields::Exact).then_some(names);
+        let names = (self.fields == Fields::InOrder).then_some(names);
         self.items(length, names, |items| visitor.visit_map(items))
     }
 
@@ -185,8 +205,49 @@ struct Items<'a, 'de> {
     reader: &'a mut Reader<'de>,
     /// `None` if a break ends them.
     left: Option<usize>,
-    /// The fields that may still follow, if they are checked.
-    names: Option<Names>,
+    /// Set if the fields are checked.
+    order: Option<FieldOrder<'de>>,
+}
+
+/// Compares the fields of a value with those of a struct.
+struct FieldOrder<'de> {
+    names: Names,
+    /// The index of the first name that may still follow.
+    next: usize,
+    /// How many of the names the value has had.
+    seen: usize,
+    /// The first field of the value that the struct lacks.
+    unknown: Option<&'de str>,
+}
+
+impl<'de> FieldOrder<'de> {
+    const fn new(names: Names) -> Self {
+        Self { names, next: 0, seen: 0, unknown: None }
+    }
+
+    fn check(&mut self, key: &'de str) -> Result<(), DecodeError> {
+        match self.names.iter().position(|name| *name == key) {
+            Some(index) if index < self.next => return Err(misplaced(key)),
+            Some(index) => {
+                self.next = index + 1;
+                self.seen += 1;
+            }
+            None => self.unknown = self.unknown.or(Some(key)),
+        }
+        Ok(())
+    }
+
+    /// An unknown field beside a missing one may be that field under another name.
+    fn check_end(&self) -> Result<(), DecodeError> {
+        match self.unknown {
+            Some(key) if self.seen < self.names.len() => Err(misplaced(key)),
+            _ => Ok(()),
+        }
+    }
+}
+
+fn misplaced(key: &str) -> DecodeError {
+    DecodeError::custom(format_args!("field `{key}` is unknown or in another place"))
 }
 
 impl Items<'_, '_> {
@@ -203,14 +264,18 @@ impl Items<'_, '_> {
 
     /// Returns whether another entry follows, and checks and collects its key.
     fn advance_to_key(&mut self) -> Result<bool, DecodeError> {
+        // Only a map without a length names skipped fields.
+        while self.left.is_none()
+            && let Some(skipped) = self.reader.take_skipped_field()
+        {
+            self.order.as_mut().map_or(Ok(()), |order| order.check(skipped))?;
+        }
+
         if !self.advance()? {
             return Ok(false);
         }
-        if let Some(names) = self.names {
-            let key = self.reader.peek_text().unwrap_or_default();
-            let index = names.iter().position(|name| *name == key);
-            let other = || DecodeError::custom(format_args!("field `{key}` is unknown or in another place"));
-            self.names = Some(&names[index.ok_or_else(other)? + 1..]);
+        if let Some(order) = &mut self.order {
+            order.check(self.reader.peek_text().unwrap_or_default())?;
         }
         if self.reader.keys.is_some() {
             let key = self.reader.peek_text();

@@ -63,7 +63,10 @@ struct Flat<T> {
 /// Compares the debug output, in which NaN equals itself and -0 differs from 0.
 fn round_trip<T: Serialize + DeserializeOwned + Debug>(value: T) {
     let bytes = encode(&value).unwrap();
-    assert_eq!(format!("{:?}", decode_with::<T>(&bytes, Fields::Exact)), format!("Ok({value:?})"));
+    assert_eq!(
+        format!("{:?}", decode_with::<T>(&bytes, Fields::InOrder, Form::HumanReadable)),
+        format!("Ok({value:?})")
+    );
     let mut body = &bytes[..];
     ciborium::from_reader::<ciborium::Value, _>(&mut body).expect("another implementation reads it");
     assert!(body.is_empty());

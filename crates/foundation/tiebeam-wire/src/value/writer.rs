@@ -12,6 +12,8 @@ use super::{DEPTH_MAX, EncodeError, SOME_TAG};
 /// Appends values to a buffer.
 pub(super) struct Writer {
     pub(super) bytes: Vec<u8>,
+    /// Whether a skipped field is written, with the value undefined.
+    pub(super) names_skipped_fields: bool,
     depth: usize,
     /// How many `Some` directly enclose the next item. They are written only if it is null.
     somes: usize,
@@ -32,7 +34,7 @@ type Begun<'a> = Result<Items<'a>, EncodeError>;
 
 impl Writer {
     pub(super) const fn new(bytes: Vec<u8>) -> Self {
-        Self { bytes, depth: 0, somes: 0 }
+        Self { bytes, names_skipped_fields: false, depth: 0, somes: 0 }
     }
 
     fn header(&mut self, header: Header) -> Written {
@@ -76,6 +78,19 @@ impl Writer {
     fn variant(&mut self, variant: &str) -> Written {
         self.descend(Header::Map(Some(1)))?;
         self.serialize_str(variant)
+    }
+
+    /// Returns the length for the header of a struct that has `written` fields besides the skipped ones.
+    fn struct_length(&self, written: usize) -> Option<usize> {
+        (!self.names_skipped_fields).then_some(written)
+    }
+
+    fn skip_field(&mut self, name: &str) -> Written {
+        if self.names_skipped_fields {
+            self.serialize_str(name)?;
+            self.header(Header::Simple(simple::UNDEFINED))?;
+        }
+        Ok(())
     }
 
     fn begin(
@@ -209,11 +224,13 @@ impl<'a> Serializer for &'a mut Writer {
     }
 
     fn serialize_struct(self, _: &'static str, length: usize) -> Begun<'a> {
-        self.serialize_map(Some(length))
+        let length = self.struct_length(length);
+        self.serialize_map(length)
     }
 
     fn serialize_struct_variant(self, _: &'static str, _: u32, variant: &'static str, length: usize) -> Begun<'a> {
-        self.begin(Some(variant), Header::Map, Some(length))
+        let length = self.struct_length(length);
+        self.begin(Some(variant), Header::Map, length)
     }
 }
 
@@ -245,6 +262,10 @@ macro_rules! items {
                 $(self.writer.serialize_str($key)?;)?
                 self.item(value)
             }
+
+            $(fn skip_field(&mut self, $key: &'static str) -> Written {
+                self.writer.skip_field($key)
+            })?
 
             fn end(self) -> Written {
                 self.finish()

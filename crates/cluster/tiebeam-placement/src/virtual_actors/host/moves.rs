@@ -141,7 +141,7 @@ impl KindHost {
                 node,
                 self.kind,
                 key,
-                IncomingMessage { mode, tag: ACTIVATE_TAG, body: Bytes::new(), deadline, answer },
+                IncomingMessage { from: node.me().node, mode, tag: ACTIVATE_TAG, body: Bytes::new(), deadline, answer },
             );
 
             match answered.await {
