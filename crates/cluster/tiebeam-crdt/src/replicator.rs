@@ -35,6 +35,8 @@ mod message;
 mod peers;
 mod push;
 mod repair;
+#[doc(hidden)]
+pub mod stored;
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -341,7 +343,7 @@ where
         let store = self.shard(shard).ok_or(UpdateError::Shard { shard, shards: self.shards.len() })?;
         let delta = change(store, self.me)?;
         let shard_entries_max = self.config.shard_entries_max;
-        if !delta.is_empty() && store.value_count() >= shard_entries_max {
+        if store.value_count() >= shard_entries_max && store.grows_by(&delta) {
             return Err(UpdateError::Full { shard, shard_entries_max });
         }
         Ok(delta)

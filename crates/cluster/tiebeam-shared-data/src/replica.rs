@@ -1,119 +1,54 @@
-//! This node's copy of the shared data, and the actor that exchanges changes with the copies of other nodes.
+//! This node's copy of the shared data.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use bytes::Bytes;
-use serde::{Deserialize, Serialize};
-use tiebeam_actor::{Actor, Addr, Ctx, ExitReason, Handler, MessageTable, System};
 use tiebeam_cluster::Cluster;
-use tiebeam_cluster::groups::GroupEvent;
-use tiebeam_crdt::replicator::{Config, Event, Output, ShardId, UpdateError};
-use tiebeam_crdt::{DotStore, Hlc, ReplicaId, Replicator, Timestamp, Timestamped, WriteError};
-use tiebeam_wire::{Incarnation, NodeId};
-use tiebeam_world::{TaskGuard, lock};
+use tiebeam_crdt::replicator::{Config, Event, Output, ShardId, UpdateError, stored};
+use tiebeam_crdt::{Hlc, ReplicaId, Replicator, Timestamped, WriteError};
+use tiebeam_world::lock;
 use tokio::sync::{Notify, watch};
 
-use super::{SHARED_ENTRIES_MAX, SHARED_ENTRY_BYTES_MAX, SharedDataError};
+use crate::count::Writer;
+use crate::entry::{EntryValue, Key, Shard, shard_of};
+use crate::error::{SHARED_ENTRIES_MAX, SHARED_ENTRY_BYTES_MAX, SharedDataError};
 
 /// How far the timestamps of other nodes may be ahead of this node's clock.
 const DRIFT_MAX: Duration = Duration::from_secs(1);
 
-/// The group of all copies.
-const GROUP: (&str, &str) = ("tiebeam", "shared-data");
+/// The copy of another node.
+pub(crate) trait Peer: Send + Sync {
+    /// Sends a message of the replicator, or drops it. The next comparison of the two copies finds lost changes.
+    fn send(&self, bytes: Bytes);
 
-/// Identifies an entry. The order of variants and fields is part of the wire format.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(super) enum Key {
-    /// What one replica has added to a counter.
-    Count {
-        counter: String,
-        replica: ReplicaId,
-    },
-    Element {
-        set: String,
-        element: String,
-    },
-    Entry {
-        map: String,
-        key: String,
-    },
+    /// Asks the peer to fetch and store everything that `digests` cover. Yields whether it has.
+    fn store(&self, digests: Bytes, timeout: Duration) -> futures::future::BoxFuture<'static, bool>;
 }
 
-/// The value of an entry. The order of variants is part of the wire format.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) enum EntryValue {
-    Count { up: u64, down: u64 },
-    Element,
-    Value(Bytes),
-}
-
-type Store = DotStore<Key, Timestamped<EntryValue>>;
-
-pub(super) struct Replica {
-    me: ReplicaId,
-    system: System,
+pub(crate) struct Replica {
+    pub(crate) me: ReplicaId,
+    pub(crate) cluster: Cluster,
     state: Mutex<State>,
     /// Wakes the task that waits for the next deadline.
     wake: Notify,
-    changes: watch::Sender<u64>,
+    /// Grows with each change of the data.
+    revision: watch::Sender<u64>,
+    /// Notifies when a peer comes, goes, or has sent all that it had.
+    peer_changes: watch::Sender<()>,
 }
 
 struct State {
     replicator: Replicator<Key, Timestamped<EntryValue>>,
     clock: Hlc,
-    peers: BTreeMap<ReplicaId, Addr<ReplicaActor>>,
-}
-
-/// Receives the changes of other nodes.
-pub(super) struct ReplicaActor {
-    replica: Arc<Replica>,
-    _expiry: TaskGuard,
-}
-
-/// A message of a replicator.
-#[derive(Serialize, Deserialize)]
-struct Frame {
-    from: ReplicaId,
-    bytes: Bytes,
-}
-
-impl Key {
-    pub(super) fn first_count(counter: &str) -> Self {
-        let replica = ReplicaId::new(NodeId(0), Incarnation(0));
-        Self::Count { counter: counter.to_owned(), replica }
-    }
-
-    /// Returns the element of a set, or the key of a map.
-    pub(super) fn entry(&self) -> Option<&str> {
-        match self {
-            Self::Count { .. } => None,
-            Self::Element { element: entry, .. } | Self::Entry { key: entry, .. } => Some(entry),
-        }
-    }
-
-    fn is_in_same_collection(&self, other: &Self) -> bool {
-        match (self, other) {
-            (Self::Count { counter: one, .. }, Self::Count { counter: other, .. })
-            | (Self::Element { set: one, .. }, Self::Element { set: other, .. })
-            | (Self::Entry { map: one, .. }, Self::Entry { map: other, .. }) => one == other,
-            _ => false,
-        }
-    }
-}
-
-impl EntryValue {
-    pub(super) fn into_value(self) -> Option<Bytes> {
-        match self {
-            Self::Value(value) => Some(value),
-            Self::Count { .. } | Self::Element => None,
-        }
-    }
+    peers: BTreeMap<ReplicaId, Arc<dyn Peer>>,
+    /// The sum of the digests at the current revision.
+    digest: u64,
 }
 
 impl Replica {
-    pub(super) fn new(cluster: &Cluster, system: System) -> Self {
+    pub(crate) fn new(cluster: &Cluster) -> Self {
         let me = ReplicaId::new(cluster.node(), cluster.incarnation());
         let config = Config {
             shard_entries_max: SHARED_ENTRIES_MAX,
@@ -121,26 +56,37 @@ impl Replica {
             ..Config::default()
         };
         let replicator = Replicator::new(tiebeam_world::now(), me, config, tiebeam_world::random());
-        let state = State { replicator, clock: Hlc::new(DRIFT_MAX), peers: BTreeMap::new() };
-        Self { me, system, state: Mutex::new(state), wake: Notify::new(), changes: watch::Sender::new(0) }
+        let digest = sum(stored::digests(&replicator));
+        Self {
+            me,
+            cluster: cluster.clone(),
+            state: Mutex::new(State { replicator, clock: Hlc::new(DRIFT_MAX), peers: BTreeMap::new(), digest }),
+            wake: Notify::new(),
+            revision: watch::Sender::new(0),
+            peer_changes: watch::Sender::new(()),
+        }
     }
 
-    pub(super) fn changes(&self) -> watch::Receiver<u64> {
-        self.changes.subscribe()
+    pub(crate) fn revision(&self) -> u64 {
+        *self.revision.borrow()
+    }
+
+    pub(crate) fn watch_revision(&self) -> watch::Receiver<u64> {
+        self.revision.subscribe()
     }
 
     /// Applies the delta that `change` computes from the shard that contains the collection.
-    pub(super) fn change(
+    pub(crate) fn change(
         &self,
         collection: &str,
-        change: impl FnOnce(&Store, ReplicaId, Timestamp) -> Result<Store, WriteError>,
+        change: impl FnOnce(&Shard, Writer) -> Result<Shard, WriteError>,
     ) -> Result<(), SharedDataError> {
-        let mut state = self.lock();
-        let timestamp = state.clock.timestamp(wall_ms());
-        let update = |store: &Store, me| change(store, me, timestamp);
-        let updated = state.replicator.update(tiebeam_world::now(), shard_of(collection), update);
-        self.process_outputs(&mut state);
-        self.wake.notify_one();
+        let updated = self.with_state(|state| {
+            let timestamp = state.clock.timestamp(wall_ms());
+            let update = |shard: &Shard, replica| change(shard, Writer { replica, timestamp });
+            state.replicator.update(tiebeam_world::now(), shard_of(collection), update)
+        });
+
         updated.map_err(|error| match error {
             UpdateError::Full { shard_entries_max: limit, .. } => {
                 SharedDataError::Full { collection: collection.to_owned(), limit }
@@ -153,60 +99,64 @@ impl Replica {
         })
     }
 
-    /// Passes the entries of a collection from `first` on to `read`, in order.
-    pub(super) fn read<T>(
-        &self,
-        collection: &str,
-        first: Key,
-        read: impl FnOnce(&mut dyn Iterator<Item = (&Key, &EntryValue)>) -> T,
-    ) -> T {
-        let state = self.lock();
-        let store = state.replicator.shard(shard_of(collection)).expect("shard_of returns an existing shard");
-        // Entries of disconnected replicas count as well.
-        let found = store.iter_from(&first).take_while(|(key, _)| key.is_in_same_collection(&first));
-        read(&mut found.map(|(key, entry)| (key, &entry.value)))
+    /// Passes the shard that contains the collection to `read`.
+    pub(crate) fn read<T>(&self, collection: &str, read: impl FnOnce(&Shard) -> T) -> T {
+        self.read_shard(shard_of(collection), read)
     }
 
-    fn handle(&self, event: Event) {
-        let mut state = self.lock();
-        if let Err(error) = state.replicator.handle(tiebeam_world::now(), event) {
+    pub(crate) fn read_shard<T>(&self, id: ShardId, read: impl FnOnce(&Shard) -> T) -> T {
+        read(self.lock().replicator.shard(id).expect("all ids of shards come from the same configuration"))
+    }
+
+    /// Merges data from a disk or a backup.
+    pub(crate) fn merge(&self, id: ShardId, part: &Shard) {
+        self.with_state(|state| stored::merge(&mut state.replicator, id, part));
+    }
+
+    pub(crate) fn add_peer(&self, id: ReplicaId, peer: Arc<dyn Peer>) {
+        self.lock().peers.insert(id, peer);
+        self.handle(Event::Up(id));
+        self.peer_changes.send_replace(());
+    }
+
+    pub(crate) fn remove_peer(&self, id: ReplicaId) {
+        self.lock().peers.remove(&id);
+        self.handle(Event::Down(id));
+        self.peer_changes.send_replace(());
+    }
+
+    pub(crate) fn peers(&self) -> BTreeMap<ReplicaId, Arc<dyn Peer>> {
+        self.lock().peers.clone()
+    }
+
+    pub(crate) fn watch_peers(&self) -> watch::Receiver<()> {
+        self.peer_changes.subscribe()
+    }
+
+    /// Returns whether everything has arrived that `peer` had when the two met, or when it last asked for a comparison.
+    pub(crate) fn has_synced_from(&self, peer: ReplicaId) -> bool {
+        self.lock().replicator.has_synced_from(peer)
+    }
+
+    /// Sends the waiting changes, and returns digests for [`Replica::compare`] on another node.
+    pub(crate) fn digests(&self) -> Bytes {
+        self.with_state(|state| stored::digest_message(&mut state.replicator))
+    }
+
+    /// Begins to fetch what a peer had when it computed `digests`.
+    pub(crate) fn compare(&self, from: ReplicaId, digests: Bytes) {
+        stored::resync(&mut self.lock().replicator, from);
+        self.handle(Event::Received { from, bytes: digests });
+    }
+
+    pub(crate) fn handle(&self, event: Event) {
+        if let Err(error) = self.with_state(|state| state.replicator.handle(tiebeam_world::now(), event)) {
             tracing::debug!(%error, "event of shared data refused");
         }
-        self.process_outputs(&mut state);
-        self.wake.notify_one();
     }
 
-    /// Sends messages and reports changes. Keep the lock, otherwise messages could be sent in the wrong order.
-    fn process_outputs(&self, state: &mut State) {
-        let mut has_changed = false;
-        while let Some(output) = state.replicator.take() {
-            match output {
-                Output::Send { to, bytes } => {
-                    // The next comparison of the two copies finds lost changes.
-                    let sent = state.peers.get(&to).map(|peer| peer.try_cast(Frame { from: self.me, bytes }));
-                    tracing::trace!(%to, ?sent, "shared data sent");
-                }
-                Output::Changed { change, .. } => {
-                    has_changed = true;
-                    if let Some(after) = change.after {
-                        // The error needs no handling: the clock ignores a timestamp that is too far ahead, and
-                        // records that in its count of refusals.
-                        let _ = state.clock.observe(wall_ms(), after.timestamp);
-                    }
-                }
-                Output::Expelled(why) => {
-                    tracing::error!(?why, "shared data of this node has stopped; restart the node")
-                }
-                Output::Synced(_) => {}
-            }
-        }
-
-        if has_changed {
-            self.changes.send_modify(|changes| *changes += 1);
-        }
-    }
-
-    async fn run_timers(self: Arc<Self>) {
+    /// Sends changes and digests when they are due. Never returns.
+    pub(crate) async fn run_timers(self: Arc<Self>) {
         loop {
             let deadline = {
                 let mut state = self.lock();
@@ -215,9 +165,56 @@ impl Replica {
                 state.replicator.deadline()
             };
             tokio::select! {
-                () = tiebeam_world::sleep_until_deadline(deadline) => {}
+                biased;
                 () = self.wake.notified() => {}
+                () = tiebeam_world::sleep_until_deadline(deadline) => {}
             }
+        }
+    }
+
+    /// Lets `change` use the replicator, and does what that asks for.
+    fn with_state<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
+        let mut state = self.lock();
+        let deadline = state.replicator.deadline();
+        let result = change(&mut state);
+
+        self.process_outputs(&mut state);
+        if state.replicator.deadline() != deadline {
+            self.wake.notify_one();
+        }
+        result
+    }
+
+    /// Sends messages and reports changes. Keep the lock, otherwise messages could be sent in the wrong order.
+    fn process_outputs(&self, state: &mut State) {
+        while let Some(output) = state.replicator.take() {
+            match output {
+                Output::Send { to, bytes } => {
+                    if let Some(peer) = state.peers.get(&to) {
+                        peer.send(bytes);
+                    }
+                }
+                Output::Changed { change, .. } => {
+                    if let Some(after) = change.after {
+                        // The error needs no handling: the clock ignores a timestamp that is too far ahead, and
+                        // records that in its count of refusals.
+                        let _ = state.clock.observe(wall_ms(), after.timestamp);
+                    }
+                }
+                Output::Expelled(why) => {
+                    tracing::error!(?why, "shared data of this node has stopped; restart the node");
+                }
+                Output::Synced(peer) => {
+                    tracing::trace!(%peer, "shared data of a peer has arrived");
+                    self.peer_changes.send_replace(());
+                }
+            }
+        }
+
+        // `Output::Changed` leaves out the entries of replicas that aren't connected.
+        let digest = sum(stored::digests(&state.replicator));
+        if std::mem::replace(&mut state.digest, digest) != digest {
+            self.revision.send_modify(|revision| *revision += 1);
         }
     }
 
@@ -226,80 +223,10 @@ impl Replica {
     }
 }
 
-impl Actor for ReplicaActor {
-    type Args = (Cluster, Arc<Replica>);
-
-    async fn init((cluster, replica): Self::Args, ctx: &mut Ctx<Self>) -> Result<Self, ExitReason> {
-        // After a crash the group reports all peers again.
-        let former = std::mem::take(&mut replica.lock().peers);
-        former.into_keys().for_each(|peer| replica.handle(Event::Down(peer)));
-        let group = cluster.groups().scope(GROUP.0).group::<Self>(GROUP.1);
-        group.monitor(&ctx.addr()).map_err(ExitReason::other)?;
-        group.join(&ctx.addr()).map_err(ExitReason::other)?;
-        let expiry = tiebeam_world::spawn("node.shared_data", Arc::clone(&replica).run_timers()).into_guard();
-        Ok(Self { replica, _expiry: expiry })
-    }
-
-    fn table() -> MessageTable<Self> {
-        MessageTable::new().cast::<Frame>(1).unchecked()
-    }
+fn sum(digests: &[u64]) -> u64 {
+    digests.iter().copied().fold(0, u64::wrapping_add)
 }
 
-impl Handler<Frame> for ReplicaActor {
-    type Reply = ();
-
-    async fn handle(&mut self, Frame { from, bytes }: Frame, _: &mut Ctx<Self>) {
-        self.replica.handle(Event::Received { from, bytes });
-    }
-}
-
-impl Handler<GroupEvent> for ReplicaActor {
-    type Reply = ();
-
-    async fn handle(&mut self, event: GroupEvent, _: &mut Ctx<Self>) {
-        let (GroupEvent::Joined { member, .. } | GroupEvent::Left { member, .. }) = event;
-        let peer = ReplicaId::new(member.node, member.incarnation);
-        if peer.node == self.replica.me.node {
-            return;
-        }
-        if matches!(event, GroupEvent::Joined { .. }) {
-            self.replica.lock().peers.insert(peer, self.replica.system.addr(member));
-            self.replica.handle(Event::Up(peer));
-        } else {
-            self.replica.lock().peers.remove(&peer);
-            self.replica.handle(Event::Down(peer));
-        }
-    }
-}
-
-/// All entries of a collection are in one shard, so that they can be read in order.
-fn shard_of(collection: &str) -> ShardId {
-    ShardId::of(collection.as_bytes(), Config::default().shards)
-}
-
-fn wall_ms() -> u64 {
+pub(crate) fn wall_ms() -> u64 {
     u64::try_from(tiebeam_world::wall_clock_ms()).unwrap_or(0)
-}
-
-#[cfg(test)]
-mod tests {
-    use tiebeam_wire::codec;
-
-    use super::*;
-
-    /// Fails if nodes of two versions wouldn't understand each other's entries.
-    #[test]
-    fn entries_and_frames_are_golden() {
-        let replica = ReplicaId::new(NodeId(3), Incarnation(2));
-        let entries = [
-            (Key::Count { counter: "c".to_owned(), replica }, EntryValue::Count { up: 5, down: 1 }),
-            (Key::Element { set: "s".to_owned(), element: "e".to_owned() }, EntryValue::Element),
-            (Key::Entry { map: "m".to_owned(), key: "k".to_owned() }, EntryValue::Value(Bytes::from_static(b"v"))),
-        ];
-        let hex = hex::encode(codec::encode(1, &entries.to_vec()));
-        assert_eq!(hex, "0103000163030200050101017301650102016d016b020176");
-        let frame = Frame { from: replica, bytes: Bytes::from_static(b"ab") };
-        let hex = hex::encode(codec::encode(1, &frame));
-        assert_eq!(hex, "010302026162");
-    }
 }

@@ -42,6 +42,11 @@ impl<K: Ord + Clone, V: Value> DotStore<K, V> {
         self.changes_between(replica, visible, &visible.without(replica))
     }
 
+    /// Returns whether merging a new `delta` adds more values than it removes.
+    pub(crate) fn grows_by(&self, delta: &Self) -> bool {
+        delta.value_count() > self.removed_by(delta, &NONE_KEPT).len()
+    }
+
     /// Merges `other`. The dots in `kept` also have values, although `other` doesn't contain them.
     pub(super) fn merge_keeping(
         &mut self,
