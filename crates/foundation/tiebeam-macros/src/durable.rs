@@ -23,6 +23,7 @@ struct Options {
     kind: String,
     version: u32,
     events: Option<LitStr>,
+    emits: Option<Type>,
     vis: Visibility,
 }
 
@@ -50,18 +51,16 @@ fn generate(options: TokenStream, block: &mut ItemImpl) -> Result<TokenStream> {
 
     let actor = &*block.self_ty;
     let name = name_of(&block.self_ty)?;
-    let Options { kind, version, events, vis } = Options::read(options, &name)?;
+    let options = Options::read(options, &name)?;
     let methods = methods?;
-    if let Some(topic) = events.as_ref().filter(|_| methods.fold.is_none()) {
-        return Err(Error::new_spanned(topic, "only an actor that has a method with `#[fold]` has events"));
-    }
+    let event = event_type(&options, &methods)?;
+    let Options { kind, version, events, vis, .. } = options;
 
     let handle = format_ident!("{name}Ref");
     let sender = format_ident!("{name}Sender");
     let public = quote!(::tiebeam::durable);
     let private = quote!(::tiebeam::durable::__private);
 
-    let event = methods.fold.as_ref().map_or_else(|| quote!(#public::NoEvent), |(_, event)| quote!(#event));
     let fold = optional(methods.fold.as_ref().map(|(name, _)| quote!(Self::#name)));
     let topic = optional(events.map(|topic| quote!(#topic)));
     let migrate = optional(methods.migrate.as_ref().map(|name| {
@@ -115,6 +114,21 @@ fn generate(options: TokenStream, block: &mut ItemImpl) -> Result<TokenStream> {
             }
         }
     })
+}
+
+/// Generates the type of the actor's events.
+fn event_type(options: &Options, methods: &Methods) -> Result<TokenStream> {
+    match (&options.emits, &methods.fold, &options.events) {
+        (Some(emits), Some(_), _) => {
+            Err(Error::new_spanned(emits, "the method with `#[fold]` names the type of the events; remove `emits`"))
+        }
+        (Some(event), None, _) | (None, Some((_, event)), _) => Ok(quote!(#event)),
+        (None, None, Some(topic)) => {
+            let message = "only an actor that has a method with `#[fold]` or the option `emits` has events";
+            Err(Error::new_spanned(topic, message))
+        }
+        (None, None, None) => Ok(quote!(::tiebeam::durable::NoEvent)),
+    }
 }
 
 fn check_block(block: &ItemImpl) -> Result<()> {
@@ -182,6 +196,7 @@ impl Options {
         let mut kind = LitStr::new(&snake_case(&name.to_string()), name.span());
         let mut version = 1;
         let mut events = None;
+        let mut emits = None;
         let mut vis = syn::parse_quote!(pub);
 
         let parser = syn::meta::parser(|option| {
@@ -189,8 +204,12 @@ impl Options {
                 Some("kind") => kind = option.value()?.parse()?,
                 Some("version") => version = option.value()?.parse::<LitInt>()?.base10_parse()?,
                 Some("events") => events = Some(option.value()?.parse()?),
+                Some("emits") => emits = Some(option.value()?.parse()?),
                 Some("vis") => vis = option.value()?.parse()?,
-                _ => return Err(option.error("the options of `#[durable]` are `kind`, `version`, `events` and `vis`")),
+                _ => {
+                    let message = "the options of `#[durable]` are `kind`, `version`, `emits`, `events` and `vis`";
+                    return Err(option.error(message));
+                }
             }
             Ok(())
         });
@@ -202,7 +221,7 @@ impl Options {
             check_name("a topic", topic, "-_.", TOPIC_BYTES_MAX)?;
         }
 
-        Ok(Self { kind: kind.value(), version, events, vis })
+        Ok(Self { kind: kind.value(), version, events, emits, vis })
     }
 }
 
@@ -289,6 +308,7 @@ mod tests {
             ("", &format!("{fold} {fold}"), "one fold"),
             (r#"events = "a""#, "", "only an actor that has a method with `#[fold]`"),
             (r#"kind = "a/b""#, "", "1 to 128 of"),
+            ("emits = E", fold, "remove `emits`"),
             ("name = 1", "", "the options of"),
         ] {
             let mut block = syn::parse_str(&format!("impl A {{ {methods} }}")).unwrap();

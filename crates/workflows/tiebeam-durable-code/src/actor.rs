@@ -48,7 +48,7 @@ pub trait Durable: Default + Serialize + DeserializeOwned + 'static {
 
 type Migrate<A> = fn(u32, serde_json::Value) -> Result<A, String>;
 
-/// The event of an actor that has no method with `#[fold]`. No value of this type exists.
+/// The event of an actor that has neither `emits` nor a method with `#[fold]`. No value of this type exists.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub enum NoEvent {}
 

@@ -33,6 +33,7 @@ impl Outcome {
                     has_changed = true;
                 }
                 Step::Read(Reply::Value(value)) => bytes += json(value)?,
+                Step::Notified { reply, notices } => bytes += json(reply)? + check_notices(notices, &job.actor)?,
                 Step::Rejected(Reply::Value(_)) => return Err("it rejects a call with a value".to_owned()),
                 Step::Read(reply) | Step::Rejected(reply) => {
                     let (Reply::Value(text) | Reply::Refused(text) | Reply::Failed(text)) = reply;
@@ -120,10 +121,20 @@ impl Effects {
         for event in &self.events {
             bytes += actor.effect_bytes(&[], json(event)?);
         }
+        bytes += check_notices(&self.notices, actor)?;
 
         require(bytes <= EFFECTS_BYTES_MAX, "its effects exceed their limit")?;
         Ok(bytes)
     }
+}
+
+/// Returns how much the notices count.
+fn check_notices(notices: &[String], actor: &ActorId) -> Result<usize, String> {
+    let mut bytes = 0;
+    for notice in notices {
+        bytes += actor.effect_bytes(&[], json(notice)?);
+    }
+    require(bytes <= EFFECTS_BYTES_MAX, "its notices exceed their limit").map(|()| bytes)
 }
 
 /// Checks a value, and returns its length.

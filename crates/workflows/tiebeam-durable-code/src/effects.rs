@@ -42,6 +42,9 @@ pub struct Effects {
     // Older nodes and modules don't know this field, so a step carries it beside the others.
     #[serde(skip)]
     pub signals: Vec<WorkflowSignal>,
+    /// The notices for followers, in order. They follow the events.
+    #[serde(skip)]
+    pub notices: Vec<String>,
 }
 
 /// A message to a durable actor.

@@ -45,7 +45,7 @@ pub struct Input {
     pub origin: Origin,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Origin {
     /// A caller or a sender that has the actor's type.
     Typed,
@@ -53,6 +53,10 @@ pub enum Origin {
     Outside,
     Timer {
         missed_ticks: u64,
+    },
+    /// The bearer of a token for the actor. Needs cluster version 5.
+    Token {
+        caller: String,
     },
 }
 
@@ -97,15 +101,23 @@ pub enum Step {
         effects: Box<Effects>,
     },
     Rejected(Reply),
+    /// The reply of a method that can change nothing, with its notices.
+    Notified {
+        reply: String,
+        notices: Vec<String>,
+    },
 }
 
-/// The format of a [`Step`]. One without signals has the same bytes as before cluster version 4.
+/// The format of a [`Step`]. One without signals and notices has the same bytes as before cluster version 4.
 #[derive(Serialize, Deserialize)]
 enum EncodedStep<'a> {
     Read(Cow<'a, Reply>),
     Done(Cow<'a, str>, Cow<'a, Effects>),
     Rejected(Cow<'a, Reply>),
     DoneWithSignals(Cow<'a, str>, Cow<'a, Effects>, Cow<'a, [WorkflowSignal]>),
+    // These need cluster version 5.
+    DoneWithNotices(Cow<'a, str>, Cow<'a, Effects>, Cow<'a, [WorkflowSignal]>, Cow<'a, [String]>),
+    Notified(Cow<'a, str>, Cow<'a, [String]>),
 }
 
 /// The answer of a method. This is also a format on disk.
@@ -164,7 +176,27 @@ impl Job {
     }
 }
 
+impl Origin {
+    /// Returns whether only the methods with `#[call(http)]` may be called.
+    pub const fn is_outside(&self) -> bool {
+        matches!(self, Self::Outside | Self::Token { .. })
+    }
+}
+
 impl Step {
+    /// Removes the notices, and returns them.
+    pub fn take_notices(&mut self) -> Vec<String> {
+        match self {
+            Self::Done { effects, .. } => std::mem::take(&mut effects.notices),
+            Self::Notified { reply, notices } => {
+                let notices = std::mem::take(notices);
+                *self = Self::Read(Reply::Value(std::mem::take(reply)));
+                notices
+            }
+            Self::Read(_) | Self::Rejected(_) => Vec::new(),
+        }
+    }
+
     pub fn has_signals(&self) -> bool {
         matches!(self, Self::Done { effects, .. } if !effects.signals.is_empty())
     }
@@ -175,10 +207,17 @@ impl Serialize for Step {
         let encoded = match self {
             Self::Read(reply) => EncodedStep::Read(Cow::Borrowed(reply)),
             Self::Rejected(reply) => EncodedStep::Rejected(Cow::Borrowed(reply)),
-            Self::Done { reply, effects } => match effects.signals.as_slice() {
-                [] => EncodedStep::Done(reply.into(), Cow::Borrowed(effects.as_ref())),
-                signals => EncodedStep::DoneWithSignals(reply.into(), Cow::Borrowed(effects.as_ref()), signals.into()),
-            },
+            Self::Notified { reply, notices } => EncodedStep::Notified(reply.into(), notices.into()),
+            Self::Done { reply, effects } => {
+                let others = Cow::Borrowed(effects.as_ref());
+                match (effects.signals.as_slice(), effects.notices.as_slice()) {
+                    ([], []) => EncodedStep::Done(reply.into(), others),
+                    (signals, []) => EncodedStep::DoneWithSignals(reply.into(), others, signals.into()),
+                    (signals, notices) => {
+                        EncodedStep::DoneWithNotices(reply.into(), others, signals.into(), notices.into())
+                    }
+                }
+            }
         };
         encoded.serialize(serializer)
     }
@@ -186,13 +225,19 @@ impl Serialize for Step {
 
 impl From<EncodedStep<'_>> for Step {
     fn from(encoded: EncodedStep<'_>) -> Self {
-        let (reply, effects, signals) = match encoded {
+        let (reply, effects, signals, notices) = match encoded {
             EncodedStep::Read(reply) => return Self::Read(reply.into_owned()),
             EncodedStep::Rejected(reply) => return Self::Rejected(reply.into_owned()),
-            EncodedStep::Done(reply, effects) => (reply, effects, Vec::new()),
-            EncodedStep::DoneWithSignals(reply, effects, signals) => (reply, effects, signals.into_owned()),
+            EncodedStep::Notified(reply, notices) => {
+                return Self::Notified { reply: reply.into_owned(), notices: notices.into_owned() };
+            }
+            EncodedStep::Done(reply, effects) => (reply, effects, Cow::default(), Cow::default()),
+            EncodedStep::DoneWithSignals(reply, effects, signals) => (reply, effects, signals, Cow::default()),
+            EncodedStep::DoneWithNotices(reply, effects, signals, notices) => (reply, effects, signals, notices),
         };
-        Self::Done { reply: reply.into_owned(), effects: Box::new(Effects { signals, ..effects.into_owned() }) }
+
+        let effects = Effects { signals: signals.into_owned(), notices: notices.into_owned(), ..effects.into_owned() };
+        Self::Done { reply: reply.into_owned(), effects: Box::new(effects) }
     }
 }
 

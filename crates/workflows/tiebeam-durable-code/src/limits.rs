@@ -56,6 +56,10 @@ pub const CALL_TIMEOUT_MAX: Duration = Duration::from_secs(30 * 60);
 /// Maximum number of actors or dead letters in a page. If exceeded: the request is refused.
 pub const PAGE_MAX: u32 = 1_000;
 
+/// Maximum number of updates that wait in the memory of one follower, which also holds at most 1 MiB. If exceeded: it
+/// loses the notices among them, and reads the events from the store.
+pub const FOLLOWER_BACKLOG_MAX: usize = 4_096;
+
 /// The number of partitions of workflows. It is repeated here, because this crate can't depend on workflows.
 #[doc(hidden)]
 pub const PARTITIONS: u32 = 16;

@@ -16,13 +16,26 @@ pub struct DurableCode {
     kind: &'static str,
     methods: &'static [Method],
     run: fn(Job, Option<RowSource>) -> (Outcome, usize),
+    is_exposed: bool,
 }
 
 impl DurableCode {
     /// Returns the code of `A`.
     #[must_use]
     pub const fn of<A: Durable>() -> Self {
-        Self { kind: A::KIND, methods: A::METHODS, run: run::<A> }
+        Self { kind: A::KIND, methods: A::METHODS, run: run::<A>, is_exposed: false }
+    }
+
+    /// Lets browsers call and follow these actors at the ingress, each with a token for one actor.
+    #[must_use]
+    pub const fn exposed(self) -> Self {
+        Self { is_exposed: true, ..self }
+    }
+
+    /// Returns whether [`DurableCode::exposed`] was called.
+    #[must_use]
+    pub const fn is_exposed(&self) -> bool {
+        self.is_exposed
     }
 
     /// Returns the kind of its actors.
@@ -94,6 +107,7 @@ fn run<A: Durable>(job: Job, source: Option<RowSource>) -> (Outcome, usize) {
             Step::Read(reply) => !matches!(reply, Reply::Value(_)),
             Step::Done { effects, .. } => effects.deletes,
             Step::Rejected(_) => true,
+            Step::Notified { .. } => false,
         };
         has_changed |= matches!(step, Step::Done { .. });
         outcome.steps.push(step);
@@ -154,6 +168,7 @@ impl<A: Durable> Runner<A> {
         let actor = actor.map_err(Obstacle::Mismatch)?;
 
         self.tx.inner.missed_ticks = if let Origin::Timer { missed_ticks } = input.origin { missed_ticks } else { 0 };
+        self.tx.inner.caller = if let Origin::Token { caller } = &input.origin { Some(caller.clone()) } else { None };
         report(|| Progress::Calling);
         let reply = match catch(|| self.call(actor, method, &input.arguments)) {
             Ok(Ok(step)) => return step,
@@ -174,15 +189,20 @@ impl<A: Durable> Runner<A> {
         self.bytes += reply.len();
         if method.is_read {
             self.loaded = Some(actor);
-            self.tx.inner.take_effects();
-            return Ok(Ok(Step::Read(Reply::Value(reply))));
+            self.bytes += self.tx.inner.bytes.get();
+            let notices = self.tx.inner.take_effects().notices;
+            let step =
+                if notices.is_empty() { Step::Read(Reply::Value(reply)) } else { Step::Notified { reply, notices } };
+            return Ok(Ok(step));
         }
 
         let (mut event_count, is_folded) =
             self.snapshot.as_ref().map_or((0, true), |snapshot| (snapshot.event_count, snapshot.is_folded));
-        for (event, fold) in self.tx.effects().events.clone().into_iter().zip(A::FOLD.into_iter().cycle()) {
+        for event in self.tx.effects().events.clone() {
             event_count += 1;
-            fold(&mut actor, json::decode(&event).map_err(Rejection::Failed)?);
+            if let Some(fold) = A::FOLD {
+                fold(&mut actor, json::decode(&event).map_err(Rejection::Failed)?);
+            }
             if let Some(topic) = A::EVENTS_TOPIC {
                 let topic = topic.to_owned();
                 let key = self.tx.key().to_owned();
@@ -201,7 +221,7 @@ impl<A: Durable> Runner<A> {
         let is_folded = is_folded && A::FOLD.is_some();
         self.snapshot = Some(Snapshot { version: A::VERSION, json, event_count, is_folded });
         self.loaded = Some(actor);
-        self.bytes += self.tx.inner.bytes;
+        self.bytes += self.tx.inner.bytes.get();
         let effects = Box::new(self.tx.inner.take_effects());
         self.tx.inner.rows.write(&effects.rows);
         Ok(Ok(Step::Done { reply, effects }))
@@ -209,10 +229,10 @@ impl<A: Durable> Runner<A> {
 }
 
 fn find(methods: &'static [Method], input: &Input) -> Result<&'static Method, Mismatch> {
-    let allowed = || methods.iter().filter(|method| method.http.is_some() || input.origin != Origin::Outside);
+    let allowed = || methods.iter().filter(|method| method.http.is_some() || !input.origin.is_outside());
     allowed().find(|method| method.name == input.method).ok_or_else(|| {
         let names: Vec<_> = allowed().map(|method| method.name).collect();
-        let hint = if input.origin == Origin::Outside { "; hint: a method opts in with #[call(http)]" } else { "" };
+        let hint = if input.origin.is_outside() { "; hint: a method opts in with #[call(http)]" } else { "" };
         Mismatch::Method(format!("it has the methods {names:?}{hint}"))
     })
 }

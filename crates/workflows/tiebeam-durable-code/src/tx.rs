@@ -3,6 +3,7 @@
 mod envelope;
 mod rows;
 
+use std::cell::{Cell, RefCell};
 use std::fmt;
 use std::marker::PhantomData;
 use std::time::Duration;
@@ -34,9 +35,12 @@ pub(crate) struct Transaction {
     pub(crate) actor: ActorId,
     pub(crate) now_ms: i64,
     pub(crate) missed_ticks: u64,
+    pub(crate) caller: Option<String>,
     pub(crate) effects: Effects,
+    /// Apart from the effects, because a method that changes nothing has only a shared reference.
+    notices: RefCell<Vec<String>>,
     /// An upper bound of what the effects add to a batch.
-    pub(crate) bytes: usize,
+    pub(crate) bytes: Cell<usize>,
     pub(crate) rows: StoredRows,
 }
 
@@ -85,6 +89,13 @@ impl<A: Durable> Tx<A> {
         self
     }
 
+    /// Sets the [caller](Tx::caller) of a transaction for a test.
+    #[must_use]
+    pub fn called_by(mut self, caller: impl Into<String>) -> Self {
+        self.inner.caller = Some(caller.into());
+        self
+    }
+
     /// Folds the events of a test into `actor`, as a commit does. Returns the effects, and begins anew with the rows
     /// that were written.
     pub fn commit_test(&mut self, actor: &mut A) -> Effects {
@@ -97,7 +108,16 @@ impl<A: Durable> Tx<A> {
     }
 
     pub(crate) fn new(actor: ActorId, now_ms: i64, rows: StoredRows) -> Self {
-        let inner = Transaction { actor, now_ms, missed_ticks: 0, effects: Effects::default(), bytes: 0, rows };
+        let inner = Transaction {
+            actor,
+            now_ms,
+            missed_ticks: 0,
+            caller: None,
+            effects: Effects::default(),
+            notices: RefCell::default(),
+            bytes: Cell::new(0),
+            rows,
+        };
         Self { inner, actor: PhantomData }
     }
 
@@ -119,7 +139,14 @@ impl<A: Durable> Tx<A> {
         self.inner.missed_ticks
     }
 
-    /// Returns the effects so far.
+    /// Returns the caller that the token of this call names. The cluster has verified it. A call without a token for
+    /// this actor has none: it comes from a program on a node, or from a user with the right to call the actor.
+    #[must_use]
+    pub fn caller(&self) -> Option<&str> {
+        self.inner.caller.as_deref()
+    }
+
+    /// Returns the effects so far, without the notices. [`Tx::commit_test`] returns those too.
     #[must_use]
     pub const fn effects(&self) -> &Effects {
         &self.inner.effects
@@ -212,11 +239,21 @@ impl<A: Durable> Tx<A> {
         self.inner.effects.signals.push(signal);
     }
 
-    /// Adds an event to the history of this actor. The method with `#[fold]` gets it when this method has returned.
+    /// Adds an event to the history of this actor. Its followers get it after the commit. The method with `#[fold]`, if
+    /// there is one, gets it when this method has returned.
     pub fn emit(&mut self, event: A::Event) {
         let (event, _) = valid(json::encode_checked("the event", &event));
         self.inner.count(&[], event.len());
         self.inner.effects.events.push(event);
+    }
+
+    /// Sends `notice` as JSON to those who follow this actor at the moment, unless this method fails. It isn't stored.
+    ///
+    /// A method that takes `&self` and `&Tx<Self>` can notify without writing to any disk.
+    pub fn notify<T: Serialize + ?Sized>(&self, notice: &T) {
+        let notice = valid(json::encode("the notice", notice));
+        self.inner.count(&[], notice.len());
+        self.inner.notices.borrow_mut().push(notice);
     }
 
     /// Deletes this actor when the method has returned, with its state, rows, events and timers. Its messages, records
@@ -231,9 +268,9 @@ impl<A: Durable> Tx<A> {
 
 impl Transaction {
     pub(crate) fn take_effects(&mut self) -> Effects {
-        self.bytes = 0;
+        self.bytes.set(0);
         self.rows.begin_method();
-        std::mem::take(&mut self.effects)
+        Effects { notices: self.notices.take(), ..std::mem::take(&mut self.effects) }
     }
 
     pub(crate) fn publish(&mut self, record: Publication) {
@@ -249,10 +286,10 @@ impl Transaction {
         Envelope::new(self, Receiver::Timer { name, due_ms, period_ms })
     }
 
-    fn count(&mut self, names: &[&str], value_bytes: usize) {
-        self.bytes += self.actor.effect_bytes(names, value_bytes);
+    fn count(&self, names: &[&str], value_bytes: usize) {
+        self.bytes.set(self.bytes.get() + self.actor.effect_bytes(names, value_bytes));
         assert!(
-            self.bytes <= EFFECTS_BYTES_MAX,
+            self.bytes.get() <= EFFECTS_BYTES_MAX,
             "the effects of one method exceed {EFFECTS_BYTES_MAX} bytes; \
              hint: continue in a message to the actor itself"
         );

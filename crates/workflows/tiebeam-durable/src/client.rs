@@ -1,7 +1,9 @@
 //! Sends requests to the engines, and repeats them until they are answered.
 
 pub(crate) mod call;
+pub(crate) mod follow;
 mod inspect;
+mod session;
 
 use std::fmt;
 use std::sync::{Arc, Mutex};
@@ -10,14 +12,15 @@ use std::time::Duration;
 use bytes::Bytes;
 use tiebeam_log::{Answer, Client, ClientError, Route};
 use tiebeam_resilience::Backoff;
-use tiebeam_wire::{ClusterVersion, codec};
+use tiebeam_wire::codec;
 use tiebeam_world::lock;
 
 use crate::effects::ActorId;
 use crate::error::DurableError;
-use crate::limits::CALL_TIMEOUT;
+use crate::limits::{CALL_TIMEOUT, PARTITIONS};
 use crate::protocol::{self, Action, Request, RequestId, Response};
 use crate::replica::MemoryLog;
+use crate::subscriptions::Subscriptions;
 
 /// The pauses between the attempts of a request that an engine can't serve yet.
 const RETRY: Backoff = Backoff { first: Duration::from_millis(10), max: Duration::from_millis(250) };
@@ -30,6 +33,8 @@ struct Inner {
     transport: Transport,
     /// The sessions that no request uses, each with its last sequence.
     sessions: Mutex<Vec<([u64; 2], u64)>>,
+    /// The followers of this client, for each partition.
+    followers: Vec<Arc<Subscriptions>>,
 }
 
 /// The way to the engines. Both lists have one item for each partition.
@@ -52,11 +57,16 @@ impl DurableActors {
     #[must_use]
     #[doc(hidden)]
     pub fn new(client: Client, routes: Vec<Route>) -> Self {
-        Self(Arc::new(Inner { transport: Transport::Cluster(client, routes), sessions: Mutex::default() }))
+        Self::with_transport(Transport::Cluster(client, routes))
     }
 
     pub(crate) fn in_memory(logs: Vec<Arc<MemoryLog>>) -> Self {
-        Self(Arc::new(Inner { transport: Transport::Memory(logs), sessions: Mutex::default() }))
+        Self::with_transport(Transport::Memory(logs))
+    }
+
+    fn with_transport(transport: Transport) -> Self {
+        let followers = (0..PARTITIONS).map(|_| Arc::default()).collect();
+        Self(Arc::new(Inner { transport, sessions: Mutex::default(), followers }))
     }
 
     pub(crate) async fn deliver(&self, partition: u32, request: &Request) -> Response {
@@ -105,7 +115,8 @@ impl DurableActors {
             let reason = match codec::decode::<Response>(protocol::VERSION, &reply) {
                 Ok(Err(DurableError::Unavailable(reason))) => reason,
                 // A node that has just started may not know the cluster's version yet.
-                Ok(Err(DurableError::NeedsUpgrade(_))) | Err(_) => match self.lacks_version(left, began).await {
+                Ok(Err(DurableError::NeedsUpgrade(_))) | Err(_) => match self.lacks_version(request, left, began).await
+                {
                     Some(reason) => return (Err(DurableError::NeedsUpgrade(reason)), was_repeated),
                     None => format!("partition {partition} of durable actors is starting, or is being restored"),
                 },
@@ -124,11 +135,17 @@ impl DurableActors {
         }
     }
 
-    /// Returns why the cluster can't have durable actors, once a new cluster would have told its version.
-    async fn lacks_version(&self, timeout: Duration, since: tiebeam_wire::Instant) -> Option<String> {
+    /// Returns why the cluster can't serve `request`, once a new cluster would have told its version.
+    async fn lacks_version(
+        &self,
+        request: &Request,
+        timeout: Duration,
+        since: tiebeam_wire::Instant,
+    ) -> Option<String> {
         let Transport::Cluster(client, _) = &self.0.transport else { return None };
         let version = client.cluster_version(timeout).await.ok()?;
-        let error = version.require(ClusterVersion::V3, "a durable actor").err()?;
+        let (needed, feature) = request.needs();
+        let error = version.require(needed, feature).err()?;
         (tiebeam_world::now().since(since) > Duration::from_secs(3)).then(|| error.to_string())
     }
 }

@@ -2,6 +2,7 @@
 
 mod attempts;
 mod cleaning;
+mod history;
 mod queries;
 #[cfg(test)]
 mod tests;

@@ -7,9 +7,11 @@
 
 mod commit;
 mod fingerprint;
+mod followers;
 mod jobs;
 mod outcomes;
 mod requests;
+mod sessions;
 mod starts;
 mod status;
 #[cfg(test)]
@@ -36,6 +38,7 @@ use tracing::Instrument as _;
 use self::commit::{Answers, CommitError, CommitStep, OpenBatch};
 use self::jobs::{Activation, BusyHost, Returned};
 use self::requests::{Command, OpenRequests};
+use self::sessions::Sessions;
 use crate::client::DurableActors;
 use crate::commit_limit::Permit;
 use crate::database::{Cleaner, Database, Stored};
@@ -82,6 +85,7 @@ struct Engine {
     remote: FuturesUnordered<BoxFuture<'static, Returned>>,
     busy_hosts: BTreeMap<Pid, BusyHost>,
     open_requests: OpenRequests,
+    sessions: Sessions,
     /// The answers that wait for the next batch.
     waiting: Answers,
     /// The batches whose answers wait for their commit.
@@ -201,6 +205,7 @@ impl Engine {
             remote: FuturesUnordered::new(),
             busy_hosts: BTreeMap::new(),
             open_requests: OpenRequests::new(),
+            sessions: Sessions::default(),
             waiting: Answers::default(),
             window: ProposalWindow::new(WorkerLoad::of_runtime()),
             last_calls: 0,
@@ -242,7 +247,7 @@ impl Engine {
                 self.accept(request);
             }
 
-            let pause = self.round();
+            let pause = self.round().min(self.sessions.handle_timeouts(tiebeam_world::now()));
             if commit_step.is_none() {
                 commit_step = self.next_commit_step(group);
             }

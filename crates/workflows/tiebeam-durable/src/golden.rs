@@ -10,7 +10,8 @@ use crate::actor::{HttpMethod, Signature};
 use crate::effects::{ActorId, Destination, Effects, Message, Publication, Timer, WorkflowSignal, WorkflowStart};
 use crate::error::DurableError;
 use crate::job::{Input, Job, Mismatch, Obstacle, Origin, Outcome, Page, Reply, RowRange, Snapshot, Step};
-use crate::protocol::{self, Action, Query, Request, RequestId, Response};
+use crate::position::Position;
+use crate::protocol::{self, Action, Change, EventPage, Follow, Query, Request, RequestId, Response, StoredEvent};
 use crate::tables::{
     ACTORS, ActorRow, Attempts, Counts, DeadLetterRow, EventRow, Invocation, Key, Mailbox, OUTGOING, Outbox, Outgoing,
     ROW_VERSION, ReplyRow, TimerRow,
@@ -169,4 +170,27 @@ fn message_with_its_id_matches_golden_bytes() {
 
     let request = Request::DeliverIdentified { source: 2, first: 3, messages: vec![(message(), Some([7; 16]))] };
     assert_eq!(text(&protocol::encode(&request)), "6 4 2 3 1 4 kind 3 key 1 m 1 a 1 7 7 7 7 7 7 7 7 7 7 7 7 7 7 7 7");
+}
+
+#[test]
+fn formats_of_followers_and_tokens_match_golden_bytes() {
+    let follow = |request| text(&protocol::encode(&Request::Follow(request)));
+    let mut with_notice = Effects::default();
+    with_notice.notices.push("n".into());
+    let position = Position::from(3);
+    let event = StoredEvent { position, at_ms: 4, json: "e".into() };
+
+    let lines = [
+        follow(Follow::Read { actor: actor(), after: Some(position), last: 2 }),
+        follow(Follow::Open),
+        follow(Follow::Watch { session: 2, sequence: 3, added: vec![actor()], removed: Vec::new() }),
+        follow(Follow::Poll { session: 2, sequence: 3, hold_ms: 4 }),
+        row(&Step::Done { reply: "r".into(), effects: Box::new(with_notice) }),
+        row(&Step::Notified { reply: "r".into(), notices: vec!["n".into()] }),
+        row(&Origin::Token { caller: "c".into() }),
+        json!(EventPage { is_reset: true, start: position, events: vec![event.clone()], has_more: false }).to_string(),
+        json!([Change::Head(position), Change::Event { previous: position, event }, Change::Notice("n".into())])
+            .to_string(),
+    ];
+    expect![[r#""#]].assert_eq(&lines.join("\n"));
 }

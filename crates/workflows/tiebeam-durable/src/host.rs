@@ -9,13 +9,18 @@ use futures::future::{BoxFuture, join_all};
 use serde::{Deserialize, Serialize};
 use tiebeam_actor::{Actor, Addr, ChildSpec, Ctx, Deferred, ExitReason, Handler, MessageTable, Pid, ReplyTo, Starter};
 use tiebeam_cluster::Cluster;
+use tiebeam_wire::ClusterVersion;
 
 use crate::actor::HttpMethod;
 use crate::job::{JOB_BYTES, Job, Outcome};
 use crate::runner::DurableCode;
+use crate::stream_actor::{STREAM_CODE, STREAM_KIND};
 
 /// The scope in which each kind has a process group of its hosts.
 pub const SCOPE: &str = "tiebeam.durable";
+
+/// The same for the hosts that expose the kind at the ingress.
+const EXPOSED_SCOPE: &str = "tiebeam.durable.exposed";
 
 /// The number of hosts of a kind that are asked for its methods. They differ only during a deployment.
 const ASKED_HOSTS: usize = 4;
@@ -43,7 +48,7 @@ impl Codes {
     }
 
     pub(crate) fn get(&self, kind: &str) -> Option<&DurableCode> {
-        self.0.get(kind)
+        if kind == STREAM_KIND { Some(&STREAM_CODE) } else { self.0.get(kind) }
     }
 }
 
@@ -52,6 +57,7 @@ impl Codes {
 #[must_use]
 pub fn code_host(id: &str, cluster: &Cluster, codes: &Codes) -> Option<ChildSpec> {
     let kinds = Vec::from_iter(codes.0.keys().map(|kind| (*kind).to_owned()));
+    let exposed = codes.0.values().filter(|code| code.is_exposed()).map(DurableCode::kind).collect();
     let codes = codes.clone();
     let http_methods = codes.0.values().flat_map(DurableCode::http_methods).collect();
     let run = move |jobs: Vec<Job>| -> BoxFuture<'static, _> {
@@ -65,7 +71,7 @@ pub fn code_host(id: &str, cluster: &Cluster, codes: &Codes) -> Option<ChildSpec
         Box::pin(async move { jobs.into_iter().map_while(run).collect() })
     };
     let code = HostedCode { kinds, http_methods, run: Arc::new(run) };
-    (!code.kinds.is_empty()).then(|| ChildSpec::actor::<DurableHost>(id, (cluster.clone(), code)))
+    (!code.kinds.is_empty()).then(|| ChildSpec::actor::<DurableHost>(id, (cluster.clone(), code, exposed)))
 }
 
 /// Runs the first jobs of a list, and returns their outcomes.
@@ -88,7 +94,7 @@ impl HostedCode {
     /// # Errors
     /// If it can't be registered.
     pub fn start(self, starter: Starter, cluster: Cluster) -> BoxFuture<'static, Result<Pid, ExitReason>> {
-        Box::pin(async move { Ok(starter.spawn::<DurableHost>((cluster, self)).await?.pid()) })
+        Box::pin(async move { Ok(starter.spawn::<DurableHost>((cluster, self, Vec::new())).await?.pid()) })
     }
 }
 
@@ -127,7 +133,18 @@ pub(crate) fn hosts_of(cluster: &Cluster, kind: &str) -> Vec<Addr<DurableHost>> 
     cluster.groups().scope(SCOPE).group(kind).members()
 }
 
-pub(crate) struct DurableHost(HostedCode);
+/// Returns whether a host exposes `kind` at the ingress, and `None` if the kind has no host at the moment.
+#[doc(hidden)]
+#[must_use]
+pub fn is_exposed(cluster: &Cluster, kind: &str) -> Option<bool> {
+    let has_members = |scope| !cluster.groups().scope(scope).group::<DurableHost>(kind).members().is_empty();
+    has_members(SCOPE).then(|| has_members(EXPOSED_SCOPE))
+}
+
+pub(crate) struct DurableHost {
+    cluster: Cluster,
+    code: HostedCode,
+}
 
 /// Asks a host for the methods of a kind that HTTP can call.
 #[derive(Debug, Serialize, Deserialize)]
@@ -138,13 +155,17 @@ struct ListMethods(String);
 pub(crate) struct RunJobs(pub(crate) Vec<Job>);
 
 impl Actor for DurableHost {
-    type Args = (Cluster, HostedCode);
+    /// With the kinds that it exposes.
+    type Args = (Cluster, HostedCode, Vec<&'static str>);
 
-    async fn init((cluster, code): Self::Args, ctx: &mut Ctx<Self>) -> Result<Self, ExitReason> {
+    async fn init((cluster, code, exposed): Self::Args, ctx: &mut Ctx<Self>) -> Result<Self, ExitReason> {
+        for kind in exposed {
+            cluster.groups().scope(EXPOSED_SCOPE).group::<Self>(kind).join(&ctx.addr()).map_err(ExitReason::other)?;
+        }
         for kind in &code.kinds {
             cluster.groups().scope(SCOPE).group::<Self>(kind.as_str()).join(&ctx.addr()).map_err(ExitReason::other)?;
         }
-        Ok(Self(code))
+        Ok(Self { cluster, code })
     }
 
     fn table() -> MessageTable<Self> {
@@ -158,7 +179,7 @@ impl Handler<ListMethods> for DurableHost {
     async fn handle(&mut self, ListMethods(kind): ListMethods, _: &mut Ctx<Self>) -> Self::Reply {
         // A module may list any name, and it becomes part of a URL.
         let is_identifier = |name: &str| name.chars().all(|letter| letter.is_alphanumeric() || letter == '_');
-        self.0
+        self.code
             .http_methods
             .iter()
             .filter(|method| method.kind == kind && is_identifier(&method.name))
@@ -172,7 +193,17 @@ impl Deferred<RunJobs> for DurableHost {
 
     /// Runs the jobs in a task, so that the partitions use all processors of the host.
     async fn handle_call(&mut self, RunJobs(jobs): RunJobs, reply_to: ReplyTo<Self::Reply>, ctx: &mut Ctx<Self>) {
-        let outcomes = (self.0.run)(jobs);
-        ctx.spawn_task(async move { reply_to.send(outcomes.await) });
+        let running = (self.code.run)(jobs);
+        let cluster = self.cluster.clone();
+        ctx.spawn_task(async move {
+            let mut outcomes = running.await;
+            // Nobody can follow yet, and an engine of an earlier release couldn't read the outcome.
+            if cluster.version() < ClusterVersion::V5 {
+                for step in outcomes.iter_mut().flat_map(|outcome| &mut outcome.steps) {
+                    step.take_notices();
+                }
+            }
+            reply_to.send(outcomes);
+        });
     }
 }

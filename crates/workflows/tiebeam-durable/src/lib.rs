@@ -20,6 +20,7 @@
 //! | a message or a timer fails | it is tried again after growing pauses, and then becomes a dead letter |
 //! | the leader changes | the new one continues from the committed rows; a batch of the old one is refused |
 //! | stored data has a higher version or an unknown field | this code doesn't touch it, and other hosts are asked |
+//! | a follower misses a change | it reads the events from the store; a notice is lost |
 //!
 //! # Invariants
 //!
@@ -37,25 +38,37 @@ mod golden;
 mod host;
 mod outbox;
 mod overlay;
+mod position;
 mod protocol;
 mod replica;
 mod services;
+mod stream_actor;
+mod subscriptions;
 mod tables;
 mod task;
 mod testkit;
 mod trigger;
+mod workflow_streams;
 
 #[doc(hidden)]
 pub use actor::HttpMethod;
 pub use actor::{Durable, NoEvent};
 pub use client::DurableActors;
+#[doc(hidden)]
+pub use client::call::call_with_token;
 pub use client::call::{Actors, Call, JsonCall};
+pub use client::follow::{Follow, Follower, Update};
+#[doc(hidden)]
+pub use client::follow::{TextFollower, follow_text, follow_workflow};
 pub use effects::{ActorId, Effects, Message, Publication, Timer, WorkflowSignal, WorkflowStart};
 pub use engine::Engines;
 pub use error::DurableError;
 #[doc(hidden)]
 pub use host::SCOPE as HOSTS_SCOPE;
+#[doc(hidden)]
+pub use host::is_exposed;
 pub use host::{Codes, HostedCode, RunJobsFn, code_host, http_methods, start_host};
+pub use position::{ParsePositionError, Position};
 pub use runner::DurableCode;
 pub use services::OpenProducer;
 #[doc(hidden)]
@@ -67,6 +80,8 @@ pub use tiebeam_views::durable::{
     ActorSummary, ActorView, DeadLetter, EventView, KindView, MessageView, OutboxView, Overview, RowView, TimerView,
 };
 pub use tx::{SignalName, Tx, WorkflowName};
+#[doc(hidden)]
+pub use workflow_streams::{delete_unused_streams, stream_sink};
 
 const _: () = assert!(
     limits::PARTITIONS == tiebeam_workflow::limits::PARTITIONS

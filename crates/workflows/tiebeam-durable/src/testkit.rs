@@ -7,12 +7,13 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use tiebeam_states::value::Value;
-use tiebeam_workflow::{Registry, TaskCall, TaskError, TaskRunner, TestKit, durable_method};
+use tiebeam_workflow::{Registry, TaskCall, TaskError, TaskRunner, TestKit, durable_method, set_stream_sink};
 use tiebeam_world::{TaskGuard, lock};
 
 use crate::actor::Durable;
 use crate::client::DurableActors;
 use crate::client::call::Actors;
+use crate::client::follow::{Follow, follow_workflow};
 use crate::effects::Publication;
 use crate::engine::run_in_memory;
 use crate::host::Codes;
@@ -21,6 +22,7 @@ use crate::replica::{MemoryLog, Replica};
 use crate::runner::DurableCode;
 use crate::services::{MemoryRecords, Shared, Topics};
 use crate::task::run_task;
+use crate::workflow_streams::stream_sink;
 
 /// Runs durable actors and workflows on the real engines, with logs in memory and on tokio's paused clock.
 ///
@@ -44,7 +46,7 @@ impl DurableTestKit {
         let codes = collect_codes(actors);
         let logs: Vec<_> = (0..PARTITIONS).map(|_| Arc::new(MemoryLog::new())).collect();
         let actors = DurableActors::in_memory(logs.clone());
-        let workflows = TestKit::start(registry(actors.clone())).await;
+        let workflows = TestKit::start(with_streams(registry(actors.clone()), &actors)).await;
         workflows.set_actor_runner(Arc::new(ActorTasks(actors.clone())));
         let mut kit = Self { workflows, actors, codes, logs, records: MemoryRecords::default(), engines: Vec::new() };
         kit.start_engines();
@@ -61,6 +63,11 @@ impl DurableTestKit {
     #[must_use]
     pub const fn durable_actors(&self) -> &DurableActors {
         &self.actors
+    }
+
+    /// Follows what the workflow instance `id` emits.
+    pub fn follow_workflow<E>(&self, id: impl Into<String>) -> Follow<E> {
+        follow_workflow(&self.actors, self.workflows.workflows(), id.into())
     }
 
     /// Lets the actors do what is due, and returns the records that they have published to `topic`, the oldest first.
@@ -83,7 +90,7 @@ impl DurableTestKit {
     pub async fn restart_with(&mut self, actors: &[DurableCode], registry: impl FnOnce(DurableActors) -> Registry) {
         self.codes = collect_codes(actors);
         self.kill_engines().await;
-        self.workflows.restart_with(registry(self.actors.clone())).await;
+        self.workflows.restart_with(with_streams(registry(self.actors.clone()), &self.actors)).await;
         self.start_engines();
     }
 
@@ -116,6 +123,11 @@ impl fmt::Debug for DurableTestKit {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("DurableTestKit").field("workflows", &self.workflows).finish_non_exhaustive()
     }
+}
+
+fn with_streams(mut registry: Registry, actors: &DurableActors) -> Registry {
+    set_stream_sink(&mut registry, stream_sink(actors));
+    registry
 }
 
 fn collect_codes(actors: &[DurableCode]) -> Codes {

@@ -57,6 +57,7 @@ mod signal;
 mod single_task;
 mod start_request;
 mod statistics;
+mod stream_sink;
 mod task;
 mod testkit;
 mod timer;
@@ -110,6 +111,8 @@ pub use query::{
     Answer, Counts, DefinitionSummary, InstanceDetails, InstanceFilter, InstanceView, OpenTask, Query, Status,
 };
 pub use registry::Registry;
+#[doc(hidden)]
+pub use registry::set_stream_sink;
 pub use replay::{ReplayMismatch, ReplayReport};
 pub use retention::{Retention, RetentionRules, RetentionSource};
 pub use retry::{AttemptError, Permanent, Retry, StepError, WorkflowError};
@@ -118,6 +121,8 @@ pub use search::{Attributes, Found, JOURNAL_ATTRIBUTE, Search};
 pub use signal::UnreadCounts;
 pub use signal::UnreadSignal;
 pub use statistics::{DefinitionStatistics, Durations, HourStatistics, Statistics};
+#[doc(hidden)]
+pub use stream_sink::{StreamId, StreamSink};
 pub use task::{
     AWS_ARN_PREFIX, HTTP_INVOKE, HTTP_INVOKE_WITH_TOKEN, TaskCall, TaskError, TaskRunner, durable_method,
     graph_database, model_name,

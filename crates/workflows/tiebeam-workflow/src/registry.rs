@@ -12,6 +12,7 @@ use crate::pacer::SlowThreads;
 use crate::published::PublishedVersions;
 use crate::retention::RetentionSource;
 use crate::retry::WorkflowError;
+use crate::stream_sink::StreamSink;
 use crate::task::TaskRunner;
 use crate::typed::{CodeId, WorkflowCode};
 use crate::wf::{RunFuture, Wf};
@@ -35,9 +36,15 @@ pub struct Registry {
     published_versions: Option<Arc<dyn PublishedVersions>>,
     retention: Option<Arc<dyn RetentionSource>>,
     failure_sink: Option<Arc<dyn FailureSink>>,
+    pub(crate) stream_sink: Option<Arc<dyn StreamSink>>,
     keeps_journals: bool,
     /// This is here because all engines of a node share its registry.
     slow_threads: SlowThreads,
+}
+
+/// Makes the workflows of `registry` emit to `sink`.
+pub fn set_stream_sink(registry: &mut Registry, sink: Arc<dyn StreamSink>) {
+    registry.stream_sink = Some(sink);
 }
 
 impl fmt::Debug for Registry {

@@ -18,6 +18,7 @@ mod run;
 mod shown;
 mod state;
 mod step;
+mod stream;
 mod wait;
 
 use std::fmt;

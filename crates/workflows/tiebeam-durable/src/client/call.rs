@@ -11,6 +11,7 @@ use serde_json::Value;
 use tiebeam_views::durable::quote_large_integers;
 
 use super::DurableActors;
+use super::follow::Follow;
 use crate::actor::Durable;
 use crate::effects::ActorId;
 use crate::error::DurableError;
@@ -74,6 +75,11 @@ impl<A: Durable> Actors<A> {
     {
         ActorRef { client: self.client.clone(), actor: ActorId::new(A::KIND, key) }.into()
     }
+
+    /// Follows the events and notices of the actor with `key`, from the moment at which the result is awaited.
+    pub fn follow(&self, key: impl Into<String>) -> Follow<A::Event> {
+        Follow::of_actor(self.client.clone(), ActorId::new(A::KIND, key))
+    }
 }
 
 impl DurableActors {
@@ -104,6 +110,19 @@ impl DurableActors {
         let arguments = checked_arguments(arguments);
         Untyped { to, method, arguments, origin: Origin::Typed, idempotency_key, timeout }.send()
     }
+}
+
+/// As [`DurableActors::call`], for the bearer of a token that names `caller`.
+#[doc(hidden)]
+pub fn call_with_token(
+    client: &DurableActors,
+    actor: ActorId,
+    method: &str,
+    arguments: &[u8],
+    caller: &str,
+) -> JsonCall {
+    let to = ActorRef { client: client.clone(), actor };
+    Call::new(to, method, checked_arguments(arguments), Origin::Token { caller: caller.to_owned() }, decode_untyped)
 }
 
 impl ActorRef {
@@ -152,7 +171,7 @@ impl<T: DeserializeOwned + 'static, E: 'static> IntoFuture for Call<T, E> {
 
     fn into_future(self) -> Self::IntoFuture {
         let decode_reply: fn(&str) -> Result<T, ReplyError> =
-            if self.request.origin == Origin::Outside { decode_untyped } else { decode };
+            if self.request.origin.is_outside() { decode_untyped } else { decode };
         let response = self.request.send();
         let decode_error = self.decode_error;
         let bad_reply = |error| DurableError::BadReply(json::shortened(format!("the reply can't be read: {error}")));

@@ -112,7 +112,7 @@ impl DurableActors {
     }
 }
 
-fn parse<T: DeserializeOwned>(response: Response) -> Result<T, DurableError> {
+pub(super) fn parse<T: DeserializeOwned>(response: Response) -> Result<T, DurableError> {
     let json = response.map_err(|error| error.on_refusal(DurableError::BadReply))?;
     serde_json::from_str(&json).map_err(|error| DurableError::BadReply(format!("the answer can't be read: {error}")))
 }

@@ -10,6 +10,7 @@ use tiebeam_log::{ProposeError, Term};
 use tiebeam_workflow::{ActorBatch, Partition, ProposalSize};
 use tokio::sync::oneshot;
 
+use super::sessions::PendingChange;
 use super::{BACKGROUND_BYTES, Engine};
 use crate::commit_limit::{Admission, Permit};
 use crate::effects::Destination;
@@ -30,6 +31,8 @@ const HOLD_PAUSE: Duration = Duration::from_millis(2);
 #[derive(Default)]
 pub(super) struct Answers {
     all: Vec<(oneshot::Sender<Response>, Response)>,
+    /// What followers learn then.
+    changes: Vec<PendingChange>,
     /// About their size. It counts towards the next batch, so that reads don't pile up while a commit stalls.
     pub(super) bytes: usize,
     /// How many calls of actors they answer.
@@ -40,6 +43,11 @@ impl Answers {
     pub(super) fn push(&mut self, to: oneshot::Sender<Response>, response: Response) {
         self.bytes += ANSWER_BYTES + response.as_ref().map_or(0, String::len);
         self.all.push((to, response));
+    }
+
+    pub(super) fn push_change(&mut self, pending: PendingChange) {
+        self.bytes += pending.change.bytes();
+        self.changes.push(pending);
     }
 
     fn send(&mut self) {
@@ -90,7 +98,7 @@ impl Engine {
     pub(super) fn next_commit_step<'a>(&mut self, group: &'a Replica) -> Option<NextStep<'a>> {
         let permit = self.permit.take();
         let has_changes = self.database.has_changes();
-        if self.waiting.all.is_empty() && !has_changes {
+        if self.waiting.all.is_empty() && self.waiting.changes.is_empty() && !has_changes {
             return None;
         }
         if !self.window.admits(self.next_size()) {
@@ -155,6 +163,7 @@ impl Engine {
         let OpenBatch { mut answers, outboxes, .. } = self.window.pop().expect("a batch was just found in it");
         self.database.rows.batch_committed();
         answers.send();
+        self.sessions.publish(answers.changes, tiebeam_world::now());
         for (to, end) in outboxes {
             match self.senders.get(&to) {
                 Some(sender) => sender.send_until(end),

@@ -228,6 +228,7 @@ impl Engine {
         if inputs.is_empty() {
             if let Some(Work::Delete(ticket)) = self.pop(&actor) {
                 let existed = self.database.delete_with_mailbox(&actor);
+                self.announce_deletion(&actor);
                 self.answer_for_good(ticket, Reply::Value(existed.to_string()));
             }
             self.release(actor);

@@ -64,11 +64,13 @@ impl Engine {
         let mut handled = 0;
         let mut failure = None;
         let mut deletes = false;
-        for (index, step) in (0..).zip(steps) {
+        for (index, mut step) in (0..).zip(steps) {
+            let notices = step.take_notices();
             let is_read = matches!(step, Step::Read(_));
             let (reply, effects) = match step {
                 Step::Done { reply, effects } => (Reply::Value(reply), Some(effects)),
                 Step::Read(reply) | Step::Rejected(reply) => (reply, None),
+                Step::Notified { reply, .. } => (Reply::Value(reply), None),
             };
             self.shared.counters.of(&reply).fetch_add(1, Ordering::Relaxed);
 
@@ -78,14 +80,10 @@ impl Engine {
                 self.database.tick(&actor, number, name, at_ms);
             }
             if let Some((effects, number)) = effects.zip(number) {
-                let events = effects.events.len() as u64;
                 deletes = effects.deletes;
-                let outboxes =
-                    effects.workflows.iter().map(|start| Destination::Workflow(start.name.clone())).collect();
-                self.database.apply(&actor, (number, event_count), trigger, *effects);
-                self.hold_current_call(&actor, outboxes);
-                event_count += events;
+                event_count = self.apply(&actor, (number, event_count), trigger, *effects);
             }
+            self.announce_notices(&actor, notices);
 
             match (&stored, reply) {
                 (None, reply) => self.answer_call(&actor, reply, is_read),
@@ -96,7 +94,10 @@ impl Engine {
         }
 
         match (number, snapshot) {
-            (Some(number), _) if deletes => self.database.delete(&actor, number),
+            (Some(number), _) if deletes => {
+                self.database.delete(&actor, number);
+                self.announce_deletion(&actor);
+            }
             (Some(number), Some(snapshot)) => self.store_state(&actor, number, event_count, snapshot),
             _ => {}
         }
@@ -112,6 +113,23 @@ impl Engine {
             self.handle_obstacle(&actor, host, number, obstacle);
         }
         self.release(actor);
+    }
+
+    /// Carries out the effects of a method of the actor with `number`. Returns its new number of events.
+    fn apply(
+        &mut self,
+        actor: &ActorId,
+        (number, event_count): (u64, u64),
+        trigger: Option<Trigger>,
+        effects: Effects,
+    ) -> u64 {
+        let events = effects.events.len() as u64;
+        let outboxes = effects.workflows.iter().map(|start| Destination::Workflow(start.name.clone())).collect();
+
+        self.announce_events(actor, number, &effects.events);
+        self.database.apply(actor, (number, event_count), trigger, effects);
+        self.hold_current_call(actor, outboxes);
+        event_count + events
     }
 
     /// Identifies the work of the step at `index` of a job, if its `effects` need ids and all cores can read those.

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use serde::Serialize;
 use tiebeam_topics::item::ItemId;
-use tiebeam_wire::ClusterVersion;
 use tokio::sync::oneshot;
 
 use super::jobs::Work;
@@ -59,12 +58,14 @@ impl Ticket {
 
 impl Engine {
     pub(super) fn accept(&mut self, Command { request, reply }: Command) {
-        if let Err(error) = self.group.cluster_version().require(ClusterVersion::V3, "a durable actor") {
+        let (needed, feature) = request.needs();
+        if let Err(error) = self.group.cluster_version().require(needed, feature) {
             return drop(reply.send(Err(DurableError::NeedsUpgrade(error.to_string()))));
         }
 
         let response = match request {
             Request::Actor { actor, id, action } => return self.queue_request(actor, &id, action, reply),
+            Request::Follow(request) => return self.accept_follower(request, reply),
             Request::Deliver { source, first, messages } => {
                 self.database.deliver(source, first, messages.into_iter().map(|message| (message, None)).collect());
                 Ok(String::new())
@@ -165,6 +166,6 @@ pub(super) fn response(reply: Reply) -> Response {
     }
 }
 
-fn json(view: &impl Serialize) -> Response {
+pub(super) fn json(view: &impl Serialize) -> Response {
     serde_json::to_string(view).map_err(|error| DurableError::Failed(error.to_string()))
 }

@@ -15,6 +15,7 @@ use crate::host::SCOPE;
 use crate::overlay::Overlay;
 use crate::replica::Replica;
 use crate::services::{OUTCOMES, Shared};
+use crate::stream_actor::STREAM_KIND;
 use crate::tables::Counts;
 
 impl Engine {
@@ -98,7 +99,9 @@ fn overview(database: &Database, shared: &Shared, patience: Duration) -> Overvie
         let blockage = problems.get(&(database.partition, to.clone()))?;
         (tiebeam_world::now().since(blockage.since) >= patience).then(|| blockage.error.clone())
     };
-    let kinds = database.kinds.iter().map(|(kind, kind_state)| {
+    // The streams of workflows belong to their instances.
+    let kinds = database.kinds.iter().filter(|(kind, _)| *kind != STREAM_KIND);
+    let kinds = kinds.map(|(kind, kind_state)| {
         let Counts { actors, messages, timers, dead_letters } = kind_state.counts;
         KindView { kind: kind.clone(), actors, messages, timers, dead_letters, nodes: Vec::new() }
     });

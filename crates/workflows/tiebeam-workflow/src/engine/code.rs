@@ -31,6 +31,8 @@ pub(super) fn node_parts(registry: &Registry) -> NodeParts {
         workflows: registry.workflows().cloned(),
         child_waits: registry.dispatcher().child_waits().clone(),
         allows_hash_order: registry.declines_replay_checks(),
+        stream_sink: registry.stream_sink.clone(),
+        ..NodeParts::default()
     }
 }
 

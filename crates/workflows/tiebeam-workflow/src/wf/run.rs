@@ -2,7 +2,7 @@
 
 use std::fmt;
 use std::future::poll_fn;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::task::{Poll, Waker};
 use std::time::Duration;
 
@@ -22,6 +22,7 @@ use crate::limits::{RESULT_BYTES_MAX, truncate_error};
 use crate::partition::{Inbox, LoadedInstance};
 use crate::permits::{ChildWait, ChildWaits};
 use crate::retry::{Retry, StepError, WorkflowError};
+use crate::stream_sink::{StreamSink, StreamWriter};
 use crate::timer::{InstanceClock, time_between};
 use crate::waiting_parents::WaitingParents;
 
@@ -52,6 +53,9 @@ pub(crate) struct NodeParts {
     pub(crate) child_waits: ChildWaits,
     /// Whether a test has turned off the check for steps in hash order.
     pub(crate) allows_hash_order: bool,
+    pub(crate) stream_sink: Option<Arc<dyn StreamSink>>,
+    /// Set when the run first emits or notifies.
+    pub(crate) stream_writer: OnceLock<StreamWriter>,
 }
 
 /// One run of one instance, shared between its code and its driver.
