@@ -61,6 +61,7 @@ nav:
           - guides/clusters.md
           - guides/broadcasts.md
           - guides/durable-actors.md
+          - guides/live-applications.md
           - guides/programs.md
           - guides/workflows-in-rust.md
           - guides/pipelines.md

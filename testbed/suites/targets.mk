@@ -9,6 +9,11 @@ dashboard: ## click through the dashboard in headless Chromium; screenshots in t
 	testbed/suites/dashboard/dashboard-resources.py --binary $(TARGET)/debug/tiebeam
 	testbed/suites/dashboard/dashboard-faults.py --binary $(TARGET)/debug/tiebeam
 
+chat-test: ## use the chat of the examples in a browser and with 200 clients, through kills, a split and an update; needs root
+	testbed/suites/dashboard/setup-browser.sh
+	cargo build --locked -p tiebeam-cli -p tiebeam --features tiebeam/node --bin tiebeam --example chat --example chat_updated
+	testbed/suites/live/chat-test.py --binary $(TARGET)/debug/tiebeam --chat $(TARGET)/debug/examples/chat --updated $(TARGET)/debug/examples/chat_updated $(ARGS)
+
 api-test: ## send a node what its OpenAPI description allows and what it doesn't, and 1,000 requests at once; use a generated Python client
 	cargo build --locked -p tiebeam-cli
 	testbed/suites/api/python-client.py --binary $(TARGET)/debug/tiebeam

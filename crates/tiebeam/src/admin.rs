@@ -77,6 +77,12 @@ pub mod operations {
     };
     #[doc(inline)]
     pub use tiebeam_admin_client::api::operations::{
+        AddToSharedCounter, ClearSharedMap, ClearSharedSet, DeleteSharedCounter, GetSharedCounter, GetSharedEntry,
+        InsertSharedElement, ListSharedData, ListSharedElements, ListSharedEntries, PutSharedEntry,
+        RemoveSharedElement, RemoveSharedEntry,
+    };
+    #[doc(inline)]
+    pub use tiebeam_admin_client::api::operations::{
         ApplyBridge, DeleteBridge, GetBridge, GetBridgeSpec, ListBridges, PauseBridge, RedriveBridge, ResumeBridge,
     };
     #[doc(inline)]
@@ -103,6 +109,10 @@ pub mod operations {
     pub use tiebeam_admin_client::api::operations::{
         DiscardBridgeDeadLetters, DiscardGroupDeadLetters, DiscardQueueDeadLetters, DiscardRouteDeadLetters,
         SkipGroupRecord, SkipRouteRecord,
+    };
+    #[doc(inline)]
+    pub use tiebeam_admin_client::api::operations::{
+        FollowDurableActor, FollowWorkflow, IssueActorToken, RevokeActorTokens,
     };
     #[doc(inline)]
     pub use tiebeam_admin_client::api::operations::{FollowEvents, ListEvents, RecordEvent};
@@ -155,6 +165,8 @@ pub mod api {
     pub use tiebeam_admin_client::api::route;
     #[doc(inline)]
     pub use tiebeam_admin_client::api::schedule;
+    #[doc(inline)]
+    pub use tiebeam_admin_client::api::shared_data;
     #[doc(inline)]
     pub use tiebeam_admin_client::api::{
         ActorControl, ActorDetail, ActorEvent, ActorRank, ActorState, ActorTies, ActorView, Aggregation, AlertList,

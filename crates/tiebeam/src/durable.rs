@@ -64,13 +64,16 @@
 //!
 #![doc = concat!("[guide]: ", env!("TIEBEAM_MANUAL"), "guides/durable-actors.md")]
 
+#[doc(inline)]
+pub use tiebeam_node::ActorToken;
 #[doc(hidden)]
 pub use tiebeam_node::durable::__private;
 #[doc(inline)]
 pub use tiebeam_node::durable::{
     ActorId, ActorSummary, ActorView, Actors, Call, DeadLetter, Durable, DurableActors, DurableCode, DurableError,
-    Effects, EventView, JsonCall, KindView, Message, MessageView, NoEvent, OutboxView, Overview, Publication, RowView,
-    SignalName, Timer, TimerView, WorkflowName, WorkflowSignal, WorkflowStart, limits,
+    Effects, EventView, Follow, Follower, JsonCall, KindView, Message, MessageView, NoEvent, OutboxView, Overview,
+    ParsePositionError, Position, Publication, RowView, SignalName, Timer, TimerView, Update, WorkflowName,
+    WorkflowSignal, WorkflowStart, limits,
 };
 
 /// Tests durable actors and their timers, without a node and without waiting.

@@ -840,6 +840,9 @@ mod pages {
     #[doc = include_str!(concat!(env!("CARGO_WORKSPACE_DIR"), "docs/guides/broadcasts.md"))]
     mod broadcasts {}
 
+    #[doc = include_str!(concat!(env!("CARGO_WORKSPACE_DIR"), "docs/guides/live-applications.md"))]
+    mod live_applications {}
+
     #[doc = include_str!(concat!(env!("CARGO_WORKSPACE_DIR"), "docs/guides/crdts-and-gossip.md"))]
     mod crdts_and_gossip {}
 

@@ -13,7 +13,7 @@ use http::{Response, StatusCode};
 use serde::de::DeserializeOwned;
 use tiebeam_api::Declaration;
 use tiebeam_api::durable::quote_large_integers;
-use tiebeam_api::operation::format::{Export, Json, JsonText, NoContent, Probe, PrometheusText};
+use tiebeam_api::operation::format::{Export, Json, JsonText, NoContent, Probe, PrometheusText, Updates};
 
 use crate::error::{Error, ErrorKind};
 use crate::transport::Body;
@@ -76,6 +76,14 @@ impl Answer for PrometheusText {
 
     async fn read(mut body: AnswerReader) -> Result<String, Error> {
         Ok(String::from_utf8_lossy(&body.read_to_end().await?).into_owned())
+    }
+}
+
+impl Answer for Updates {
+    type Value = AnswerReader;
+
+    async fn read(body: AnswerReader) -> Result<AnswerReader, Error> {
+        Ok(body)
     }
 }
 

@@ -27,6 +27,7 @@ pub struct Call {
     /// The caller's permissions, if only ACLs admit it to the operation.
     by_acls: Option<Permissions>,
     idempotency_key: Option<HeaderValue>,
+    pub(crate) last_event_id: Option<HeaderValue>,
     /// The header `Tiebeam-Warning` of the answer.
     pub(crate) warning: Arc<OnceLock<HeaderValue>>,
 }
@@ -38,7 +39,13 @@ impl Call {
         by_acls: Option<Permissions>,
         idempotency_key: Option<HeaderValue>,
     ) -> Self {
-        Self { server, caller, by_acls, idempotency_key, warning: Arc::default() }
+        Self { server, caller, by_acls, idempotency_key, last_event_id: None, warning: Arc::default() }
+    }
+
+    /// Returns the header `Last-Event-ID`, with which a client of server-sent events resumes.
+    #[must_use]
+    pub const fn last_event_id(&self) -> Option<&HeaderValue> {
+        self.last_event_id.as_ref()
     }
 
     /// Points out a possible mistake in a header, for an answer whose body has no place for it. `text` is one line.

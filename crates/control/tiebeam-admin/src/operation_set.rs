@@ -342,7 +342,8 @@ async fn handle(server: &ServerState, handled: &Handled, request: Request) -> Re
 
     let caller = head.extensions.remove::<Caller>().expect("the access check has added the caller");
     let by_acls = head.extensions.remove().map(|ByAcls(permissions)| permissions);
-    let call = Call::new(server.clone(), caller, by_acls, head.headers.remove("idempotency-key"));
+    let mut call = Call::new(server.clone(), caller, by_acls, head.headers.remove("idempotency-key"));
+    call.last_event_id = head.headers.remove("last-event-id");
 
     let request = Request::from_parts(head, body);
     let uri = request.uri().clone();

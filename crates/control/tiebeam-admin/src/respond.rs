@@ -8,7 +8,7 @@ use axum::response::{IntoResponse as _, Response};
 use futures::StreamExt as _;
 use futures::stream::BoxStream;
 use serde::Serialize;
-use tiebeam_api::operation::format::{Events, Export, Json, JsonText, NoContent, Probe, PrometheusText};
+use tiebeam_api::operation::format::{Events, Export, Json, JsonText, NoContent, Probe, PrometheusText, Updates};
 
 use crate::event_stream;
 use crate::problem::Problem;
@@ -104,6 +104,15 @@ impl<T: Serialize + 'static> Respond for Events<T> {
                 StreamItem::Error(reason) => error(reason),
             })
         }))
+    }
+}
+
+/// The handler writes the events, since the ingress sends the same ones.
+impl Respond for Updates {
+    type Value = Response;
+
+    fn respond(events: Response) -> Response {
+        events
     }
 }
 

@@ -146,6 +146,7 @@ async fn call_acls(call: Call, ListCallAcls { user, .. }: ListCallAcls) -> Resul
 async fn add_call_acl(call: Call, request: AddCallAcl) -> Result<CallAcl, Problem> {
     let mut acl = CallAcl::allow(request.user, request.resource, request.name);
     (acl.pattern, acl.effect) = with_defaults(request.pattern, request.effect);
+    acl.action = request.action;
     acl.host = request.host;
     check_names(&acl.user, acl.pattern, &acl.name)?;
     rights(&call)?.add_call_acl(&acl).await?;
@@ -155,6 +156,7 @@ async fn add_call_acl(call: Call, request: AddCallAcl) -> Result<CallAcl, Proble
 async fn remove_call_acl(call: Call, request: RemoveCallAcl) -> Result<CallAcl, Problem> {
     let mut acl = CallAcl::allow(request.user, request.resource, request.name);
     (acl.pattern, acl.effect) = with_defaults(request.pattern, request.effect);
+    acl.action = request.action;
     acl.host = request.host;
     let removed = rights(&call)?.remove_call_acls(&acl.user, |stored| *stored == acl).await?.pop();
     removed.ok_or_else(|| Problem::not_found(format!("there is no ACL \"{acl}\"; hint: tiebeam acl list")))

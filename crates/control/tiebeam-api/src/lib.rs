@@ -42,6 +42,7 @@ pub mod route;
 pub mod schedule;
 mod service;
 mod setting;
+pub mod shared_data;
 mod task;
 mod topic;
 mod topic_settings;

@@ -11,6 +11,10 @@ use crate::operation::choices;
 /// The prefix of the keys that hold users, ACLs and quotas.
 pub const RIGHTS_PREFIX: &str = "tiebeam/rights/";
 
+/// The key whose value signs the tokens for durable actors.
+#[doc(hidden)]
+pub const ACTOR_TOKEN_KEY: &str = "tiebeam/rights/keys/actor-tokens";
+
 /// The name that stands for every user, every client, or every resource of a type.
 pub const WILDCARD: &str = "*";
 
@@ -128,17 +132,22 @@ impl fmt::Display for Acl {
 }
 
 choices! {
-    /// The type of what a user calls.
+    /// The type of what a [`CallAcl`] protects.
     #[non_exhaustive]
     pub enum Callee {
         /// A deployed service.
         Service = "service",
         /// A model.
         Model = "model",
+        /// A durable actor, named `KIND/KEY`.
+        Actor = "actor",
+        /// A counter, set or map of shared data.
+        SharedData = "shared-data",
     }
 }
 
-/// An ACL that allows or denies a user to call some services or models. The role `operator` includes all calls.
+/// An ACL for services, models, durable actors or shared data. The role `operator` includes all their actions, and the
+/// role `viewer` includes `read`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct CallAcl {
@@ -146,11 +155,14 @@ pub struct CallAcl {
     pub user: String,
     /// Whether it allows or denies.
     pub effect: Effect,
-    /// Whether it names services or models.
+    /// For an actor `read` or `all`, for shared data `read`, `write` or `all`. Default: calls.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub action: Option<Action>,
+    /// The type of the resources.
     pub resource: Callee,
     /// How `name` is compared.
     pub pattern: Pattern,
-    /// The name or the prefix of the services or models.
+    /// The name or the prefix of the resources.
     pub name: String,
     /// The address from which the user must connect for the rule to apply. Default: any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -158,19 +170,25 @@ pub struct CallAcl {
 }
 
 impl CallAcl {
-    /// Allows `user` to call the service or the model `name` from any address.
+    /// Allows `user` to call the resource `name` from any address.
     #[must_use]
     pub const fn allow(user: String, resource: Callee, name: String) -> Self {
-        Self { user, effect: Effect::Allow, resource, pattern: Pattern::Literal, name, host: None }
+        Self { user, effect: Effect::Allow, action: None, resource, pattern: Pattern::Literal, name, host: None }
+    }
+
+    /// Returns the name of the action, such as `call` or `read`.
+    #[must_use]
+    pub fn action_name(&self) -> String {
+        self.action.map_or_else(|| "call".to_owned(), |action| action.to_string())
     }
 }
 
 /// Writes a sentence such as `allow ada to call service shop`.
 impl fmt::Display for CallAcl {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { user, effect, resource, pattern, name, host } = self;
+        let Self { user, effect, resource, pattern, name, host, .. } = self;
         let prefix = if *pattern == Pattern::Prefix { " prefix" } else { "" };
-        write!(f, "{effect} {user} to call {resource}{prefix} {name}")?;
+        write!(f, "{effect} {user} to {} {resource}{prefix} {name}", self.action_name())?;
         host.map_or(Ok(()), |host| write!(f, " from {host}"))
     }
 }

@@ -272,7 +272,10 @@ impl<'a> Upload<'a> {
         for (source, writer) in writers {
             self.progress.report(source.name());
             source.export(&writer).await?;
-            exported.push((source.name(), std::mem::take(&mut *lock(&writer.hashes))));
+            let hashes = std::mem::take(&mut *lock(&writer.hashes));
+            if !hashes.is_empty() || source.is_listed_when_empty() {
+                exported.push((source.name(), hashes));
+            }
         }
         Ok(exported)
     }

@@ -12,6 +12,7 @@ mod raft_groups;
 mod rights;
 mod services;
 mod settings;
+mod shared_data;
 
 use futures::FutureExt as _;
 use tiebeam_admin::Access;
@@ -81,6 +82,12 @@ pub fn links(matrix: impl Fn() -> LinkMatrix + Send + Sync + 'static) -> Pages {
 #[must_use]
 pub fn rights() -> Pages {
     rights::pages()
+}
+
+/// Returns the pages of counters, sets and maps.
+#[must_use]
+pub fn shared_data() -> Pages {
+    shared_data::pages()
 }
 
 /// Returns the pages of keys and settings.

@@ -1,6 +1,6 @@
 //! The resources that ACLs apply to, and the validation of ACLs.
 
-use tiebeam_api::rights::{Acl, Action, CLUSTER_NAME, CallAcl, Effect, Pattern, ResourceType, WILDCARD};
+use tiebeam_api::rights::{Acl, Action, CLUSTER_NAME, CallAcl, Callee, Effect, Pattern, ResourceType, WILDCARD};
 use tiebeam_kv_client::KEY_BYTES_MAX;
 
 use crate::error::{RightsError, check_name};
@@ -29,12 +29,38 @@ pub(crate) fn concerns(acl: &Acl, action: Action) -> bool {
     acl.action == action || acl.action == Action::All || (is_implied && acl.effect == Effect::Allow)
 }
 
-/// Returns whether `acl` includes the service or the model `name`.
+/// Returns whether `acl` includes the resource `name`.
 pub(crate) fn covers_callee(acl: &CallAcl, name: &str) -> bool {
     match acl.pattern {
         Pattern::Literal => acl.name == name || acl.name == WILDCARD,
         Pattern::Prefix => name.starts_with(&acl.name),
     }
+}
+
+/// Checks an ACL for services, models, durable actors or shared data before it is stored.
+///
+/// # Errors
+/// [`RightsError::Invalid`].
+pub fn check_call(acl: &CallAcl) -> Result<(), RightsError> {
+    let CallAcl { resource, name, .. } = acl;
+    check_name(&resource.to_string(), name)?;
+
+    let action = acl.action_name();
+    let is_one_name = acl.pattern == Pattern::Literal && name != WILDCARD;
+    let reason = match (resource, acl.action) {
+        (Callee::Actor, _) if is_one_name && !name.contains('/') => {
+            format!(
+                "name of the actor is {name:?}, expected KIND/KEY; hint: for all of a kind, use {name}/ as a prefix"
+            )
+        }
+        (Callee::Actor, None | Some(Action::Read | Action::All)) => return Ok(()),
+        (Callee::Actor, _) => format!("actors have no action {action}, expected call, read or all"),
+        (Callee::SharedData, Some(Action::Read | Action::Write | Action::All)) => return Ok(()),
+        (Callee::SharedData, _) => format!("shared data has no action {action}, expected read, write or all"),
+        (_, None) => return Ok(()),
+        (_, Some(_)) => format!("a {resource} has only the action call"),
+    };
+    Err(RightsError::Invalid(reason))
 }
 
 /// Checks an ACL before it is stored.

@@ -15,6 +15,7 @@
 //! - Checks read memory only.
 
 mod acl;
+mod actor_token;
 mod audit;
 mod error;
 mod permissions;
@@ -29,12 +30,16 @@ pub use tiebeam_api::rights::{
     Acl, Action, CLUSTER_NAME, CallAcl, Callee, Effect, Pattern, Quota, QuotaSubject, ResourceType, UserRole, WILDCARD,
 };
 
-pub use self::acl::{check as check_acl, covers as acl_covers};
+pub use self::acl::{check as check_acl, check_call as check_call_acl, covers as acl_covers};
+#[doc(hidden)]
+pub use self::actor_token::{ActorGrant, ActorTokenError};
 pub use self::audit::{AuditSink, RecentAudit};
 pub use self::error::{RightsError, check_name};
 pub use self::permissions::{Baseline, Permissions, Principal};
 pub use self::policy::{Policy, user_key};
 pub use self::quota::{Direction, Meter, check as check_quota, name as quota_name};
 pub use self::rights::Rights;
+#[doc(hidden)]
+pub use self::rights::actor_tokens;
 pub use self::scram::{Credential, Mechanism, random_bytes};
 pub use self::user::{TOKEN_PREFIX, User};

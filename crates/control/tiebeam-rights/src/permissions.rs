@@ -52,24 +52,32 @@ impl Permissions {
         self.decide(action, resource, |acl| covers(acl, name)) && (resource != ResourceType::Topic || allows_contents())
     }
 
-    /// Returns whether the service or the model `name` may be called.
+    /// Returns whether the service, the model or the durable actor `name` may be called.
     #[must_use]
     pub fn allows_call(&self, callee: Callee, name: &str) -> bool {
+        self.allows_use(None, callee, name)
+    }
+
+    /// Returns whether `action` is allowed on the durable actor or the shared data `name`. No action means a call.
+    #[must_use]
+    pub fn allows_use(&self, action: Option<Action>, callee: Callee, name: &str) -> bool {
         let exists = |effect: Effect| {
             self.call_acls.iter().flat_map(|acls| acls.iter()).any(|acl| {
                 (acl.effect, acl.resource) == (effect, callee)
+                    && (acl.action == action || acl.action == Some(Action::All))
                     && covers_callee(acl, name)
                     && self.is_from(acl.host, effect)
             })
         };
         match self.baseline {
             Baseline::Role(UserRole::Operator | UserRole::Administrator) => true,
+            Baseline::Role(UserRole::Viewer) if action == Some(Action::Read) => true,
             Baseline::Role(_) => exists(Effect::Allow) && !exists(Effect::Deny),
             Baseline::AllUnlessDenied => !exists(Effect::Deny),
         }
     }
 
-    /// Returns whether an ACL allows calls of any service, or of any model. Others may deny them.
+    /// Returns whether an ACL allows the use of any resource of this type. Others may deny them.
     #[must_use]
     pub fn has_acl_to_call(&self, callee: Callee) -> bool {
         self.call_acls

@@ -6,6 +6,7 @@
 //! | `acls/NAME` | the list of ACLs that name this user |
 //! | `calls/NAME` | the list of this user's ACLs for calls. Earlier releases ignore the key |
 //! | `deleted/NAME` | when this user was deleted, in milliseconds since 1970. Earlier releases ignore the key |
+//! | `keys/actor-tokens` | the key that signs tokens for actors. Needs cluster version 5 |
 //! | `quotas/SUBJECT` | a [`Quota`]; the subject is JSON too |
 
 use std::collections::{BTreeMap, HashMap};
@@ -13,10 +14,12 @@ use std::sync::Arc;
 
 use serde::de::DeserializeOwned;
 use tiebeam_api::rights::{
-    Acl, Action, CallAcl, Callee, Effect, Pattern, Quota, QuotaSubject, RIGHTS_PREFIX, ResourceType, UserRole, WILDCARD,
+    ACTOR_TOKEN_KEY, Acl, Action, CallAcl, Callee, Effect, Pattern, Quota, QuotaSubject, RIGHTS_PREFIX, ResourceType,
+    UserRole, WILDCARD,
 };
 use tiebeam_kv_client::{Page, Revision};
 
+use crate::actor_token::SigningKey;
 use crate::permissions::{Permissions, Principal};
 use crate::user::{User, token_hash};
 
@@ -33,6 +36,7 @@ pub struct Policy {
     pub(crate) acls: BTreeMap<String, Arc<[Acl]>>,
     pub(crate) call_acls: BTreeMap<String, Arc<[CallAcl]>>,
     pub(crate) quotas: BTreeMap<QuotaSubject, Quota>,
+    pub(crate) actor_token_key: Option<SigningKey>,
 }
 
 /// Returns the key whose value is the [`User`] with this name.
@@ -89,6 +93,7 @@ impl Policy {
                 self.call_acls.insert(name.to_owned(), acls.into());
             }
             ("calls", None) => drop(self.call_acls.remove(name)),
+            ("keys", _) if key == ACTOR_TOKEN_KEY => self.actor_token_key = value.and_then(|value| decode(key, value)),
             ("quotas", _) => {
                 let Some(subject) = decode(key, name.as_bytes()) else { return };
                 match value.and_then(|value| decode(key, value)) {
@@ -199,9 +204,10 @@ fn deny_all_calls(user: &str) -> Vec<CallAcl> {
     let deny = |resource| {
         let mut acl = CallAcl::allow(user.to_owned(), resource, WILDCARD.to_owned());
         acl.effect = Effect::Deny;
+        acl.action = matches!(resource, Callee::Actor | Callee::SharedData).then_some(Action::All);
         acl
     };
-    [Callee::Service, Callee::Model].map(deny).into()
+    [Callee::Service, Callee::Model, Callee::Actor, Callee::SharedData].map(deny).into()
 }
 
 fn deny_everything(user: &str) -> Vec<Acl> {
@@ -258,6 +264,29 @@ mod tests {
         assert_eq!(allowed("ada", UserRole::None, "10.0.0.1"), [true, false, true]);
         assert_eq!(allowed("bob", UserRole::Viewer, "10.0.0.1"), [false; 3]);
         assert_eq!(allowed("bob", UserRole::Operator, "10.0.0.1"), [true; 3]);
+    }
+
+    #[test]
+    fn acls_for_actors_and_shared_data_match_golden_bytes_and_tell_their_actions_apart() {
+        let golden = concat!(
+            r#"[{"user":"ada","effect":"allow","resource":"actor","pattern":"prefix","name":"cart/ada-"},"#,
+            r#"{"user":"ada","effect":"allow","action":"all","resource":"shared-data","pattern":"prefix","name":"a"},"#,
+            r#"{"user":"ada","effect":"deny","action":"write","resource":"shared-data","pattern":"literal","name":"ab"}]"#,
+        );
+        let mut policy = Policy::default();
+        policy.apply("tiebeam/rights/calls/ada", Some(golden.as_bytes()));
+        assert_eq!(serde_json::to_string(&policy.call_acls().collect::<Vec<_>>()).unwrap(), golden);
+
+        let principal = Principal { name: "ada".into(), baseline: Baseline::Role(UserRole::None), host: None };
+        let permissions = policy.permissions(&principal);
+        let allowed = |callee, name| {
+            [None, Some(Action::Read), Some(Action::Write)].map(|action| permissions.allows_use(action, callee, name))
+        };
+        assert_eq!(allowed(Callee::Actor, "cart/ada-1"), [true, false, false]);
+        assert_eq!(allowed(Callee::Actor, "cart/bob-1"), [false; 3]);
+        assert_eq!(allowed(Callee::SharedData, "ab")[1..], [true, false]);
+        assert_eq!(allowed(Callee::SharedData, "ac")[1..], [true, true]);
+        assert_eq!(allowed(Callee::Service, "ac"), [false; 3]);
     }
 
     #[test]

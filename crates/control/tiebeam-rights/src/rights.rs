@@ -1,5 +1,7 @@
 //! Changes the stored rights, and keeps a node's copy of them up to date.
 
+pub mod actor_tokens;
+
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -9,7 +11,7 @@ use futures::future::BoxFuture;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tiebeam_api::declared::owner_key;
-use tiebeam_api::rights::{Acl, CallAcl, Effect, Quota, QuotaSubject, RIGHTS_PREFIX, WILDCARD};
+use tiebeam_api::rights::{Acl, CallAcl, Callee, Effect, Quota, QuotaSubject, RIGHTS_PREFIX, WILDCARD};
 use tiebeam_cluster::Cluster;
 use tiebeam_kv_client::{Compare, Keys, Kv, KvError, Op, Revision, Txn, TxnReply, VALUE_BYTES_MAX};
 use tiebeam_wire::ClusterVersion;
@@ -241,8 +243,13 @@ impl Rights {
     /// # Errors
     /// [`RightsError`].
     pub async fn add_call_acl(&self, acl: &CallAcl) -> Result<(), RightsError> {
-        check_name(&acl.resource.to_string(), &acl.name)?;
-        self.version().await.require(ClusterVersion::V4, "ACLs for calls")?;
+        acl::check_call(acl)?;
+        let version = self.version().await;
+        version.require(ClusterVersion::V4, "ACLs for calls")?;
+        if matches!(acl.resource, Callee::Actor | Callee::SharedData) {
+            version.require(ClusterVersion::V5, "an ACL for actors or shared data")?;
+        }
+
         let add = |stored: &mut Vec<CallAcl>| add_missing(&acl.user, stored, std::slice::from_ref(acl));
         self.change_acls(&acl.user, call_acls_key, self.policy().call_acls.len(), add).await
     }

@@ -35,6 +35,12 @@ pub trait BackupSource: Send + Sync + 'static {
     /// Returns the name under which backups list the pieces, such as `topics`. It never changes.
     fn name(&self) -> &'static str;
 
+    /// Returns whether a backup names the source even without pieces. A release that doesn't know a named source refuses
+    /// the backup. Default: true.
+    fn is_listed_when_empty(&self) -> bool {
+        true
+    }
+
     /// Writes what must be older than the data of all sources, such as the offsets of consumers. All sources are called
     /// before the first one exports, each with the writer that its export gets. Default: nothing.
     fn prepare_export<'a>(&'a self, to: &'a dyn BackupWriter) -> BoxFuture<'a, Result<(), BackupError>> {

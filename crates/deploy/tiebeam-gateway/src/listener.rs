@@ -38,7 +38,7 @@ pub use self::addresses::{addresses, operations};
 pub use self::claims::CLAIMS_FILE;
 use self::ports::Ports;
 pub use self::sockets::HttpSocket;
-pub use self::state::ListenerConfig;
+pub use self::state::{ActorHandler, ListenerConfig};
 use self::state::{Phase, State};
 use crate::gateway::Gateway;
 
@@ -81,6 +81,11 @@ impl ServiceListener {
         }
         let state = State::new(config, origins, context.clone(), gateway, access);
         Self { state: Arc::new(state), sockets: Arc::new(Mutex::new(sockets)) }
+    }
+
+    /// Lets `handler` answer the requests below `/.tiebeam/actors/`. Only the first call counts.
+    pub fn serve_actors(&self, handler: ActorHandler) {
+        self.state.actors.get_or_init(|| handler);
     }
 
     /// Adds the listener's children to `tree`.

@@ -276,7 +276,7 @@ fn print_summary(output: Option<Output>, summary: &str) -> Result<()> {
     Ok(())
 }
 
-fn standard_input() -> Result<Vec<u8>> {
+pub(crate) fn standard_input() -> Result<Vec<u8>> {
     let mut bytes = Vec::new();
     std::io::stdin().read_to_end(&mut bytes).context("can't read standard input")?;
     Ok(bytes)

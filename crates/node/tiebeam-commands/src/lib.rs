@@ -42,6 +42,7 @@ pub mod route;
 pub mod schedule;
 pub mod schema;
 pub mod service;
+pub mod shared_data;
 mod spec_file;
 pub mod task;
 pub mod topic;

@@ -9,7 +9,7 @@ const SUBJECTS: [(&str, &[&str]); 9] = [
     ("Topics", &["topic", "group", "queue", "schema", "transaction", "route", "bridge", "pipeline"]),
     ("Workflows", &["workflow", "definition", "binding", "schedule", "dead-letter", "audit"]),
     ("Services and actors", &["deploy", "service", "model", "durable", "actor", "task"]),
-    ("Keys and settings", &["kv", "config", "cache"]),
+    ("Keys and settings", &["kv", "config", "cache", "shared-data"]),
     ("Monitoring", &["qa", "alerts", "events", "logs", "metrics"]),
     ("Access", &["user", "acl", "quota", "access", "ca", "proxy"]),
     ("Operations", &["node", "cluster", "backup", "upgrade", "storage", "bench", "chaos"]),

@@ -25,7 +25,7 @@ use tiebeam_commands::global::GlobalArgs;
 use tiebeam_commands::{
     actor, alerts, application, audit, backup, bench, bridge, ca, cache, chaos, cluster, config, context, deploy,
     durable, events, http, kv, logs, metrics, model, new, pipeline, qa, resource, rights, route, schedule, schema,
-    service, task, topic, upgrade, workflow,
+    service, shared_data, task, topic, upgrade, workflow,
 };
 use tiebeam_node::StartError;
 
@@ -79,6 +79,8 @@ enum Command {
     Bench(bench::BenchArgs),
     /// List and invalidate the caches that programs keep on the nodes.
     Cache(cache::CacheArgs),
+    /// Read and change the counters, sets and maps that all nodes share.
+    SharedData(shared_data::SharedDataArgs),
     /// Inject faults into the running cluster, to check that its work continues.
     Chaos(chaos::ChaosArgs),
     /// Show the members and Raft groups of the cluster, and add, replace and remove nodes.
@@ -228,6 +230,7 @@ fn run(command: Command) -> Result<ExitCode> {
         Command::Backup(args) => return backup::run(args),
         Command::Bench(args) => return bench::run(args),
         Command::Cache(args) => return cache::run(args),
+        Command::SharedData(args) => return shared_data::run(args),
         Command::Chaos(args) => return chaos::run(args),
         Command::Qa(args) => return qa::run(args),
         Command::Audit(args) => return audit::run(&args),

@@ -324,7 +324,8 @@ pub fn verify(dir: &Path) -> Result<(), DataDirError> {
 /// # Errors
 /// Fails as [`tiebeam_storage::set_aside`] does, and if a newer program has written the data, which is then no damage.
 pub fn set_aside(dir: &Path) -> std::io::Result<Option<PathBuf>> {
-    let mut others = vec![TOPICS_DIR, FIRST_EPOCH_FILE, REMOVED_FILE, tiebeam_log::SECOND_FOUNDING_FILE];
+    let mut others =
+        vec![TOPICS_DIR, SHARED_DATA_DIR, FIRST_EPOCH_FILE, REMOVED_FILE, tiebeam_log::SECOND_FOUNDING_FILE];
     match verify(dir) {
         Ok(()) => {}
         Err(newer @ DataDirError::TooNew { .. }) => return Err(std::io::Error::other(newer)),
@@ -350,12 +351,17 @@ pub(crate) fn replace_file_on(disk: &dyn Disk, dir: &Path, name: &str, bytes: &[
     disk.sync_dir(dir)
 }
 
-/// Reads a file of text.
-pub(crate) fn read_text(disk: &dyn Disk, path: &Path) -> std::io::Result<String> {
+/// Reads a whole file.
+pub(crate) fn read_bytes(disk: &dyn Disk, path: &Path) -> std::io::Result<Vec<u8>> {
     let file = disk.open(path)?;
     let mut bytes = vec![0; usize::try_from(file.len()?).map_err(std::io::Error::other)?];
     file.read_at(&mut bytes, 0)?;
-    String::from_utf8(bytes).map_err(std::io::Error::other)
+    Ok(bytes)
+}
+
+/// Reads a file of text.
+pub(crate) fn read_text(disk: &dyn Disk, path: &Path) -> std::io::Result<String> {
+    String::from_utf8(read_bytes(disk, path)?).map_err(std::io::Error::other)
 }
 
 /// Reads the file `name` with the id of a node on each line. A file that doesn't exist has none.
@@ -412,6 +418,7 @@ const ASSIGNMENTS_FILE: &str = "assignments.json";
 const SERVICES_DIR: &str = "services";
 const CLAIMS_FILE: &str = "service-claims";
 const TOPICS_DIR: &str = "topics";
+pub(crate) const SHARED_DATA_DIR: &str = "shared-data";
 /// The suffix of a file that is being written.
 const NEW_SUFFIX: &str = ".new";
 const LOCK_FILE: &str = "node.lock";

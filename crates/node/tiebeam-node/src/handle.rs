@@ -45,7 +45,8 @@ pub struct Handle {
     pub(crate) supervisor: Subtree,
     /// Supervises the node's copy of the shared data.
     foundation: Subtree,
-    shared_data: Arc<OnceCell<SharedData>>,
+    /// Set from the start on a core.
+    pub(crate) shared_data: Arc<OnceCell<SharedData>>,
 }
 
 impl Handle {
@@ -150,8 +151,8 @@ impl Handle {
         self.caches.open(name, options)
     }
 
-    /// Returns the counters, sets and maps that all nodes change at once. The first call starts this node's copy, which
-    /// gets the data of other nodes within about a second.
+    /// Returns the counters, sets and maps that all nodes change at once. On an edge, the first call starts the node's
+    /// copy. It waits until the copy has the data of the cores, or for 5 s if it reaches none.
     ///
     /// # Errors
     /// Returns [`ChildError`] if the node is stopping.
@@ -164,11 +165,14 @@ impl Handle {
             };
             handle.shared_data.get_or_try_init(start).await.cloned()
         };
-        match self.shared_data.get() {
-            Some(data) => Ok(data.clone()),
+        let data = match self.shared_data.get() {
+            Some(data) => data.clone(),
             // A caller that stops waiting must not leave a child whose data nobody has.
-            None => tiebeam_subsystem::uninterrupted(start).await,
-        }
+            None => tiebeam_subsystem::uninterrupted(start).await?,
+        };
+
+        tiebeam_shared_data::host::catch_up(&data).await;
+        Ok(data)
     }
 
     /// Returns the manager of the cluster's layout, which shows and changes the core nodes.

@@ -148,6 +148,8 @@ pub use tiebeam_cluster as cluster;
 #[cfg(feature = "durable")]
 pub use tiebeam_durable as durable;
 #[cfg(feature = "durable")]
+pub use tiebeam_durable_host::token::ActorToken;
+#[cfg(feature = "durable")]
 pub use tiebeam_event_store as events;
 #[cfg(feature = "node")]
 pub use tiebeam_gateway as gateway;

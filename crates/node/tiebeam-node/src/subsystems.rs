@@ -27,6 +27,7 @@ mod links;
 #[cfg(feature = "node")]
 mod listener;
 mod logs;
+mod message_types;
 mod missing_checks;
 #[cfg(test)]
 mod new_kind;
@@ -39,6 +40,7 @@ mod round_trips;
 mod services;
 mod settings;
 mod setup;
+mod shared_data;
 #[cfg(feature = "node")]
 mod whole;
 
@@ -138,6 +140,7 @@ impl Subsystems {
             Box::new(KeyStore::new(handle, replicas.clone())),
             Box::new(CacheHost::new(&context.cluster, &handle.caches)),
             Box::new(RightsCopy(handle.rights.clone())),
+            Box::new(shared_data::SharedDataHost::open(&setup).await?),
         ];
 
         #[cfg(feature = "durable")]
@@ -223,10 +226,11 @@ fn add_membership(all: &mut Vec<Box<dyn Subsystem>>, setup: &Setup<'_>, recovery
     all.push(Box::new(Disks::new(context, replicas.clone())));
 }
 
-/// Adds the subsystems that show the node's links, services, certificates, logs and tasks.
+/// Adds the subsystems that show the node's links, unreadable messages, services, certificates, logs and tasks.
 fn add_observers(all: &mut Vec<Box<dyn Subsystem>>, setup: &Setup<'_>) {
     let context = &setup.handle.context;
     all.push(Box::new(links::Links::new(&context.cluster)));
+    all.push(Box::new(message_types::MessageTypes(context.clone())));
     all.push(Box::new(services::RegisteredServices(context.clone())));
     if !setup.is_simulated {
         all.push(Box::new(crate::certificates::Certificates::new(context, setup.https.clone(), setup.services_tls())));

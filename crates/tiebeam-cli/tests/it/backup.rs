@@ -99,6 +99,35 @@ fn flip_bit_of_workflows(repository: &Path) {
 }
 
 #[test]
+fn shared_data_is_changed_by_the_command_and_survives_a_restore_and_a_kill() {
+    let repository = tempfile::tempdir().unwrap();
+    let old = Cluster::for_backups(repository.path(), "");
+    let run = |cluster: &Cluster, command: &str| {
+        let words: Vec<&str> = ["shared-data"].into_iter().chain(command.split(' ')).collect();
+        cluster.run_once(&words).trim().to_owned()
+    };
+    assert_eq!([run(&old, "counter add views 7"), run(&old, "counter add views -2")], ["7", "5"]);
+    for command in ["set insert a/b <i>", "set insert a/b x", "set remove a/b x", "map put seats row/1 ann"] {
+        assert_eq!(run(&old, command), "stored");
+    }
+    for command in ["counter add gone", "counter delete gone", "map put emptied k v", "map clear emptied"] {
+        run(&old, command);
+    }
+    let listed = run(&old, "list --output json");
+    assert_eq!(listed.lines().count(), 3, "{listed}");
+    let job: BackupJobView = serde_json::from_str(&old.run_once(&["backup", "create", "--output", "json"])).unwrap();
+    drop(old);
+
+    let new = Cluster::for_backups(repository.path(), "");
+    new.run_once(&["backup", "restore", &job.backup]);
+    let new = new.restart(repository.path(), "", |_| {});
+    assert_eq!(run(&new, "list --output json"), listed);
+    assert_eq!(run(&new, "set list a/b --output json"), r#""<i>""#);
+    assert_eq!([run(&new, "map get seats row/1"), run(&new, "counter add views")], ["ann", "6"]);
+    new.assert_refused(&["shared-data", "map", "get", "seats", "row/2"], "has no key");
+}
+
+#[test]
 fn restore_that_failed_at_a_flipped_bit_continues_and_its_workflow_finishes() {
     let repository = tempfile::tempdir().unwrap();
     let old = Cluster::for_backups(repository.path(), "");

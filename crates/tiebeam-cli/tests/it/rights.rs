@@ -159,6 +159,47 @@ fn acl_limits_a_user_to_one_model() {
 }
 
 #[test]
+fn acls_limit_a_user_to_some_shared_data() {
+    let cluster = WithAda::start();
+    cluster.run(&["shared-data counter add shop.views 5", "shared-data counter add other"]);
+    cluster.expect_allowed(&[("GET /api/shared-data?kind=counter", "", false)]);
+    cluster.run(&["acl add ada read shared-data shop. --prefix", "acl add ada write shared-data shop.seats"]);
+    cluster.expect_allowed(&[
+        ("GET /api/shared-data/counters/shop.views", "", true),
+        ("POST /api/shared-data/counters/shop.views", "", false),
+        ("DELETE /api/shared-data/counters/shop.views", "", false),
+        ("GET /api/shared-data/counters/other", "", false),
+        ("PUT /api/shared-data/maps/shop.seats/row/1", "ann", true),
+        ("GET /api/shared-data/maps/shop.seats/row/1", "", true),
+        ("PUT /api/shared-data/sets/other/ann", "", false),
+    ]);
+    let listed = cluster.ask("GET /api/shared-data?kind=counter", "").1;
+    assert_eq!(listed, r#"[{"kind":"counter","name":"shop.views","count":5}]"#);
+}
+
+#[test]
+fn acls_limit_a_user_to_the_actors_of_a_kind_with_a_prefix() {
+    let cluster = WithAda::start();
+    assert_eq!(cluster.core().tiebeam(&words("acl add ada call actor cart")).0, 1, "a kind alone names no actor");
+    cluster.run(&["acl add ada call actor cart/ada- --prefix", "acl add ada read actor cart/shown"]);
+    // No node has the code, so a request that is allowed finds nothing.
+    for (request, status) in [
+        ("POST /api/durable/cart/ada-1/add?timeout_ms=1000", 503),
+        ("POST /api/durable/cart/bob-1/add", 403),
+        ("POST /api/durable/cart/shown/add", 403),
+        ("POST /api/durable-tokens/cart/ada-1?caller=ada&methods=add", 200),
+        ("POST /api/durable-tokens/cart/bob-1?caller=ada", 403),
+        ("GET /api/durable-events/cart/bob-1", 403),
+        ("GET /api/durable/cart/ada-1", 403),
+        ("GET /api/durable/cart/shown", 404),
+        ("DELETE /api/durable/cart/ada-1", 403),
+        ("DELETE /api/durable-tokens", 403),
+    ] {
+        assert_eq!(cluster.ask(request, "").0, status, "{request}");
+    }
+}
+
+#[test]
 fn acls_limit_a_user_to_key_prefixes() {
     let cluster = WithAda::start();
     cluster.run(&[

@@ -4,6 +4,8 @@
 mod actors;
 mod between_nodes;
 #[cfg(feature = "node")]
+mod changed_messages;
+#[cfg(feature = "node")]
 mod conveniences;
 #[cfg(feature = "node")]
 mod durable;
@@ -29,6 +31,8 @@ mod release_51780a2;
 mod release_f10d5a0;
 mod released_programs;
 mod shapes;
+#[cfg(feature = "node")]
+mod shared_data;
 #[cfg(feature = "node")]
 mod test_cluster;
 #[cfg(feature = "node")]

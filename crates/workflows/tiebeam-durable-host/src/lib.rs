@@ -4,29 +4,43 @@
 //! each partition that it leads. The partitions, and so the backups, are those of workflows. The pages need the feature
 //! `dashboard`.
 
+mod events;
 mod health;
+mod ingress;
 mod openapi;
 mod operations;
 #[cfg(feature = "dashboard")]
 mod pages;
+mod presence;
+mod problem;
+pub mod token;
 
 use std::fmt;
+use std::time::Duration;
 
 use futures::future::BoxFuture;
 use tiebeam_actor::Strategy;
 use tiebeam_admin::Operations;
-use tiebeam_durable::{Codes, DurableActors, Engines, HOSTS_SCOPE, OpenProducer, code_host};
+use tiebeam_durable::{Codes, DurableActors, Engines, HOSTS_SCOPE, OpenProducer, code_host, delete_unused_streams};
 use tiebeam_layout::workflow_group;
 use tiebeam_metrics::Scrape;
+use tiebeam_rights::Rights;
 use tiebeam_subsystem::{Branch, Check, CheckError, Context, Replicas, Subsystem, Subtree, Tree, task, try_task};
 use tiebeam_wire::NodeId;
 use tiebeam_workflow::limits::PARTITIONS;
 use tiebeam_workflow::{CodeHosts, Workflows};
 
+pub use self::ingress::ActorIngress;
+
+/// The time between two looks for the streams of workflow instances that are gone.
+const SWEEP_INTERVAL: Duration = Duration::from_secs(60 * 60);
+
 /// The subsystem of durable actors.
 pub struct DurableHost {
     context: Context,
     client: DurableActors,
+    workflows: Workflows,
+    rights: Rights,
     codes: Codes,
     code_hosts: CodeHosts,
     /// `None` on an edge.
@@ -41,9 +55,11 @@ impl DurableHost {
         replicas: Option<Replicas>,
         codes: Codes,
         clients: (DurableActors, Workflows, OpenProducer),
+        rights: Rights,
     ) -> Self {
-        let (client, ..) = &clients;
+        let (client, workflows, _) = &clients;
         let client = client.clone();
+        let workflows = workflows.clone();
         let resources = context.resources.clone();
         let node = context.cluster.node().0;
         let overload =
@@ -51,7 +67,7 @@ impl DurableHost {
         let core = replicas
             .map(|replicas| (replicas, Engines::new(context.cluster.clone(), codes.clone(), clients, overload)));
         let code_hosts = CodeHosts::new(context.cluster.clone(), HOSTS_SCOPE);
-        Self { context: context.clone(), client, codes, code_hosts, core }
+        Self { context: context.clone(), client, workflows, rights, codes, code_hosts, core }
     }
 }
 
@@ -75,6 +91,10 @@ impl Subsystem for DurableHost {
                 }
             }));
         }
+        let context = self.context.clone();
+        let client = self.client.clone();
+        let workflows = self.workflows.clone();
+        all.child(task("streams", move || sweep_streams(context.clone(), client.clone(), workflows.clone())));
         branch.subtree(&all);
     }
 
@@ -97,7 +117,7 @@ impl Subsystem for DurableHost {
 
     fn operations(&self) -> Operations {
         let cluster = self.context.cluster.clone();
-        operations::operations(&self.client).with_openapi(move |description| {
+        operations::operations(&self.client, &self.workflows, &self.rights).with_openapi(move |description| {
             let methods = tiebeam_durable::http_methods(&cluster);
             Box::pin(async move { openapi::add_methods(description, &methods.await) })
         })
@@ -106,6 +126,18 @@ impl Subsystem for DurableHost {
     #[cfg(feature = "dashboard")]
     fn pages(&self) -> tiebeam_dashboard::Pages {
         pages::pages(&self.client)
+    }
+}
+
+/// Deletes the streams of removed workflow instances whenever this core is the lowest voter that is up. Never returns.
+async fn sweep_streams(context: Context, actors: DurableActors, workflows: Workflows) {
+    let cluster = &context.cluster;
+    loop {
+        tiebeam_world::sleep(SWEEP_INTERVAL).await;
+        if cluster.voters_reached().reached.first() == Some(&cluster.node()) {
+            let deleted = delete_unused_streams(&actors, &workflows).await;
+            tracing::debug!(?deleted, "looked for the streams of workflow instances that are gone");
+        }
     }
 }
 

@@ -1,16 +1,27 @@
 //! The admin operations of durable actors.
 
-use std::fmt::Debug;
+use std::future::ready;
 use std::time::Duration;
 
-use http::StatusCode;
-use tiebeam_admin::{Call, Operations, Problem};
+use axum::response::Response;
+use futures::StreamExt as _;
+use serde_json::Value;
+use tiebeam_admin::{Call, Need, Operations, Problem, Verdict, event_stream};
+use tiebeam_api::Operation as _;
 use tiebeam_api::durable::{ActorSummary, ActorView, DeadLetter, Overview};
 use tiebeam_api::operations::{
-    CallDurableActor, DeleteDurableActor, DiscardDurableDeadLetter, GetDurableActor, GetDurableOverview,
-    ListDurableActors, ListDurableDeadLetters, RetryDurableDeadLetter,
+    CallDurableActor, DeleteDurableActor, DiscardDurableDeadLetter, FollowDurableActor, FollowWorkflow,
+    GetDurableActor, GetDurableOverview, IssueActorToken, ListDurableActors, ListDurableDeadLetters,
+    RetryDurableDeadLetter, RevokeActorTokens,
 };
-use tiebeam_durable::{DurableActors, DurableError};
+use tiebeam_api::rights::{Action, Callee, IssuedToken, ResourceType};
+use tiebeam_durable::{DurableActors, follow_workflow};
+use tiebeam_rights::{Rights, actor_tokens};
+use tiebeam_workflow::Workflows;
+
+use crate::events::{Start, events};
+use crate::problem::{call_problem, problem};
+use crate::token;
 
 /// The length of a page whose request has no limit.
 pub(crate) const PAGE: u32 = 100;
@@ -20,7 +31,7 @@ const TIMEOUT_MS: u64 = 10_000;
 /// The longest timeout that the request for a call may name.
 const TIMEOUT_MS_MAX: u64 = 60_000;
 
-pub(crate) fn operations(actors: &DurableActors) -> Operations {
+pub(crate) fn operations(actors: &DurableActors, workflows: &Workflows, rights: &Rights) -> Operations {
     Operations::default()
         .with_state(actors, overview)
         .with_state(actors, list)
@@ -30,6 +41,14 @@ pub(crate) fn operations(actors: &DurableActors) -> Operations {
         .with_state(actors, dead_letters)
         .with_state(actors, retry)
         .with_state(actors, discard)
+        .with_state(actors, follow)
+        .with_state(&(actors.clone(), workflows.clone()), follow_instance)
+        .with_state(rights, issue_token)
+        .with_state(rights, revoke_tokens)
+        .allow_by_acls(&[CallDurableActor::DECLARATION, IssueActorToken::DECLARATION], &[need(&[None], "call")])
+        .allow_by_acls(&[GetDurableActor::DECLARATION], &[need(&[Some(Action::Read)], "read")])
+        .allow_by_acls(&[FollowDurableActor::DECLARATION], &[need(&[None, Some(Action::Read)], "call or read")])
+        .allow_by_acls(&[FollowWorkflow::DECLARATION], &[need_instance(workflows.clone())])
 }
 
 async fn overview(actors: DurableActors, _: Call, _: GetDurableOverview) -> Result<Overview, Problem> {
@@ -62,12 +81,64 @@ async fn call(actors: DurableActors, from: Call, request: CallDurableActor) -> R
         Some(key) => call.idempotency_key(key),
         None => call,
     };
-    call.text().await.map_err(|error| match error {
-        DurableError::Refused(error) => {
-            let shown: String = error.to_string().chars().take(1_000).collect();
-            Problem::conflict(format!("{method} of {kind} {key:?} returned the error {shown}")).with_data(error)
+    call.text().await.map_err(|error| call_problem(&kind, &key, &method, error))
+}
+
+async fn follow(actors: DurableActors, call: Call, request: FollowDurableActor) -> Result<Response, Problem> {
+    let FollowDurableActor { kind, key, after, last, .. } = request;
+    let start = Start::read(call.last_event_id(), after.as_deref(), last)?;
+    Ok(event_stream::answer(events(actors.follow(&kind, &key), start).await?.map(Ok)))
+}
+
+async fn follow_instance(
+    (actors, workflows): (DurableActors, Workflows),
+    call: Call,
+    request: FollowWorkflow,
+) -> Result<Response, Problem> {
+    let FollowWorkflow { id, after, last, .. } = request;
+    let start = Start::read(call.last_event_id(), after.as_deref(), last.or(Some(u64::MAX)))?;
+    Ok(event_stream::answer(events(follow_workflow::<Value>(&actors, &workflows, id), start).await?.map(Ok)))
+}
+
+async fn issue_token(rights: Rights, _: Call, request: IssueActorToken) -> Result<IssuedToken, Problem> {
+    let IssueActorToken { kind, key, caller, methods, valid_ms, presence, .. } = request;
+    let methods = methods.unwrap_or_default();
+    let methods = methods.split(',').map(str::trim).filter(|method| !method.is_empty());
+
+    let mut token = token::of_kind(rights, kind, key, caller).methods(methods);
+    if let Some(valid_ms) = valid_ms {
+        token = token.valid_for(Duration::from_millis(valid_ms));
+    }
+    if presence == Some(true) {
+        token = token.with_presence();
+    }
+    Ok(IssuedToken { token: token.await.map_err(problem)? })
+}
+
+async fn revoke_tokens(rights: Rights, _: Call, _: RevokeActorTokens) -> Result<(), Problem> {
+    Ok(actor_tokens::revoke_all(&rights).await?)
+}
+
+/// Requires one of `actions` on the actor that a request names. No action means a call.
+fn need(actions: &'static [Option<Action>], right: &'static str) -> Need {
+    Need::custom(["kind", "key"], move |permissions, [kind, key]| {
+        let kind = kind.unwrap_or_default();
+        let name = format!("{kind}/{}", key.unwrap_or_default());
+        let is_allowed = actions.iter().any(|action| permissions.allows_use(*action, Callee::Actor, &name));
+        ready(Ok(Verdict::new(is_allowed && !kind.contains('/'), format!("{right} on actor {name:?}"))))
+    })
+}
+
+/// Requires the right to read the definition of the instance that a request names.
+fn need_instance(workflows: Workflows) -> Need {
+    Need::custom(["id"], move |permissions, [id]| {
+        let workflows = workflows.clone();
+        async move {
+            let instance = workflows.status(&id.unwrap_or_default()).await.map_err(Problem::unavailable)?;
+            let allows = |name: &str| permissions.allows(Action::Read, ResourceType::Definition, name);
+            let is_met = instance.is_some_and(|instance| allows(&instance.definition));
+            Ok(Verdict::new(is_met, "read on the definition of this instance".to_owned()))
         }
-        other => problem(other),
     })
 }
 
@@ -89,15 +160,4 @@ async fn discard(actors: DurableActors, _: Call, request: DiscardDurableDeadLett
 
 pub(crate) fn empty(kind: &str, key: &str) -> Problem {
     Problem::not_found(format!("{kind} {key:?} has stored nothing; hint: tiebeam durable list"))
-}
-
-pub(crate) fn problem<E: Debug>(error: DurableError<E>) -> Problem {
-    match error {
-        DurableError::Invalid(_) => Problem::invalid(error),
-        DurableError::NotFound(_) => Problem::not_found(error),
-        DurableError::KeyReused(_) => Problem::new(StatusCode::UNPROCESSABLE_ENTITY, error),
-        DurableError::NeedsUpgrade(_) => Problem::conflict(error),
-        _ if error.is_retryable() => Problem::unavailable(error),
-        _ => Problem::internal(error),
-    }
 }

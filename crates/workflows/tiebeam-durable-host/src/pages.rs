@@ -9,7 +9,8 @@ use tiebeam_dashboard::elements::{Tone, count, data, duration, empty, finding, g
 use tiebeam_dashboard::{Address, Done, Group, Page, PageError, Pages, View, link};
 use tiebeam_durable::DurableActors;
 
-use crate::operations::{self, PAGE, problem};
+use crate::operations::{self, PAGE};
+use crate::problem::problem;
 
 const VIEWER: Access = Access::Role(AccessRole::Viewer);
 

@@ -122,7 +122,7 @@ pub struct AclSpec {
     /// The rules for topics, groups, keys and definitions.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub rules: Vec<AclRule>,
-    /// The rules for calls of services and models.
+    /// The rules for services, models, durable actors and shared data.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub calls: Vec<CallRule>,
 }
@@ -149,12 +149,15 @@ pub struct AclRule {
     pub host: Option<IpAddr>,
 }
 
-/// Allows or denies calls.
+/// Allows or denies the use of services, models, durable actors or shared data.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, expecting = "a table")]
 #[non_exhaustive]
 pub struct CallRule {
-    /// Whether the rule concerns services or models.
+    /// For actors `read` or `all`, for shared data `read`, `write` or `all`. Default: calls.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub actions: Vec<Action>,
+    /// The type of the resources.
     pub resource: Callee,
     /// A name, a prefix, or `*` for all names.
     pub name: String,

@@ -142,6 +142,18 @@ impl<T: JsonSchema> AnswerFormat for Events<T> {
     const CONTENTS: &'static [Content] = &[Content { media_type: Content::EVENT_STREAM, ..Content::json::<T>() }];
 }
 
+/// An answer of server-sent events with what a durable actor or a workflow emits.
+///
+/// An unnamed event has the JSON of an emitted event, and its position as the id. The others are `notice`, `reset` and
+/// `end`.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Updates;
+
+impl AnswerFormat for Updates {
+    const CONTENTS: &'static [Content] = Events::<serde_json::Value>::CONTENTS;
+}
+
 /// An answer with any JSON, which the node passes on as text so that no number is rounded.
 #[derive(Debug)]
 #[non_exhaustive]

@@ -1,7 +1,8 @@
 use bytes::Bytes;
 
 use crate::durable::{ActorSummary, ActorView, DeadLetter, Overview};
-use crate::operation::format::{Json, JsonText, NoContent};
+use crate::operation::format::{Json, JsonText, NoContent, Updates};
+use crate::rights::IssuedToken;
 
 crate::operations! {
     tag = "durable";
@@ -82,6 +83,70 @@ crate::operations! {
             /// A JSON object with the arguments by name, or nothing.
             arguments: Bytes as Binary,
         }
+    }
+
+    /// Streams the events and notices of a durable actor.
+    ///
+    /// An unnamed server-sent event has the JSON of an emitted event, and its position as the id. An event `notice` has
+    /// the JSON of a notice. An event `reset` says that the earlier events are void.
+    FollowDurableActor: GET "/api/durable-events/{kind}/{key}" -> Updates {
+        role: Viewer,
+        path {
+            /// The kind of the actors.
+            kind: String,
+            /// The key of the actor. Encode a slash as `%2F`.
+            key: String,
+        }
+        optional {
+            /// The id or the number of the event after which the stream begins. The header `Last-Event-ID` goes first.
+            after: String,
+            /// How many earlier events the stream begins with, if it has no position. Default: 0.
+            last: u64,
+        }
+    }
+
+    /// Streams the events and notices of a workflow instance, as for a durable actor. The last event is `end`.
+    FollowWorkflow: GET "/api/workflow-events/{id}" -> Updates {
+        role: Viewer,
+        path {
+            /// The id of the instance. Encode a slash as `%2F`.
+            id: String,
+        }
+        optional {
+            /// The id or the number of the event after which the stream begins. The header `Last-Event-ID` goes first.
+            after: String,
+            /// How many earlier events the stream begins with, if it has no position. Default: all.
+            last: u64,
+        }
+    }
+
+    /// Makes a token with which a browser follows one durable actor at the ingress, and calls some of its methods.
+    IssueActorToken: POST "/api/durable-tokens/{kind}/{key}" -> Json<IssuedToken> {
+        role: Operator,
+        audit: Remote,
+        path {
+            /// The kind of the actors.
+            kind: String,
+            /// The key of the actor. Encode a slash as `%2F`.
+            key: String,
+        }
+        required {
+            /// The name that the methods learn.
+            caller: String,
+        }
+        optional {
+            /// The methods that may be called, with commas between them. Default: none.
+            methods: String,
+            /// How long the token lasts, in milliseconds; at most a day. Default: an hour.
+            valid_ms: u64,
+            /// Whether the caller is listed as present while it follows, and sees the others. Default: false.
+            presence: bool,
+        }
+    }
+
+    /// Ends all tokens for durable actors, and their streams.
+    RevokeActorTokens: DELETE "/api/durable-tokens" -> NoContent {
+        role: Operator,
     }
 
     /// Lists a page of the dead letters of a kind of durable actors, in the order of their ids.

@@ -116,7 +116,7 @@ crate::operations! {
         }
     }
 
-    /// Lists the ACLs for calls of services and models, in the order of their users.
+    /// Lists the ACLs for services, models, durable actors and shared data, in the order of their users.
     ListCallAcls: GET "/api/acls/calls" -> Json<Vec<CallAcl>> {
         role: Viewer,
         optional {
@@ -125,18 +125,20 @@ crate::operations! {
         }
     }
 
-    /// Adds an ACL for calls of services or models, unless it exists.
+    /// Adds an ACL for services, models, durable actors or shared data, unless it exists.
     AddCallAcl: PUT "/api/acls/calls" -> Json<CallAcl> {
         role: Administrator,
         required {
             /// The name of the user, or `*` for all.
             user: String,
-            /// Whether it names services or models.
+            /// The type of the resources.
             resource: Callee,
-            /// The name or the prefix of the services or models.
+            /// The name or the prefix of the resources. A durable actor is named `KIND/KEY`.
             name: String,
         }
         optional {
+            /// For an actor `read` or `all`, for shared data `read`, `write` or `all`. Default: calls.
+            action: Action,
             /// How the name is compared. Default: literal.
             pattern: Pattern,
             /// Default: allow.
@@ -152,12 +154,14 @@ crate::operations! {
         required {
             /// The name of the user, or `*` for all.
             user: String,
-            /// Whether it names services or models.
+            /// The type of the resources.
             resource: Callee,
-            /// The name or the prefix of the services or models.
+            /// The name or the prefix of the resources. A durable actor is named `KIND/KEY`.
             name: String,
         }
         optional {
+            /// For an actor `read` or `all`, for shared data `read`, `write` or `all`. Default: calls.
+            action: Action,
             /// How the name is compared. Default: literal.
             pattern: Pattern,
             /// Default: allow.

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde_json::{Value, json};
 use tiebeam_admin::{Call, Problem, check_acl_can_match, check_acl_names};
 use tiebeam_api::declared::{AclSpec, AppliedResource, Relation};
-use tiebeam_rights::{Acl, CallAcl, Effect, Pattern, Rights, check_acl, check_name};
+use tiebeam_rights::{Acl, CallAcl, Effect, Pattern, Rights, check_acl, check_call_acl, check_name};
 
 use crate::provider::{Draft, KindInfo, Outcome, Provider, Reference, Resources, Specs, parse};
 
@@ -102,7 +102,13 @@ impl UserAcls {
             acl.effect = rule.effect.unwrap_or(Effect::Allow);
             acl.pattern = rule.pattern.unwrap_or(Pattern::Literal);
             acl.host = rule.host;
-            acls.calls.push(acl);
+            if rule.actions.is_empty() {
+                acls.calls.push(acl.clone());
+            }
+            for action in rule.actions {
+                acl.action = Some(action);
+                acls.calls.push(acl.clone());
+            }
         }
         Ok(acls)
     }
@@ -113,7 +119,7 @@ impl UserAcls {
             check_acl_can_match(acl)?;
         }
         for acl in &self.calls {
-            check_name(&acl.resource.to_string(), &acl.name)?;
+            check_call_acl(acl)?;
             check_acl_names(&acl.user, acl.pattern, &acl.name)?;
         }
         Ok(())

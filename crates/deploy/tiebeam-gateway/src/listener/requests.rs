@@ -18,7 +18,7 @@ use tiebeam_admin::Problem;
 
 use super::connections::{Call, Connection, RunningRequest};
 use super::forwarded::{self, Peer, Transport};
-use super::state::{Phase, State};
+use super::state::{ActorHandler, Phase, State};
 use super::table::{Route, has_parent_segment};
 use super::{claims, credentials};
 use crate::proxy::{self, ERROR_HEADER};
@@ -26,6 +26,9 @@ use crate::subscription::is_subscription;
 
 /// The path at which the listener itself answers, for any host.
 const HEALTH_PATH: &str = "/.tiebeam/health";
+
+/// The beginning of the paths of durable actors, for any host.
+const ACTORS_PATH: &str = "/.tiebeam/actors/";
 
 /// How long a request waits for a listener that has just started.
 const TABLE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -90,6 +93,10 @@ impl Session {
             return Err(Problem::invalid("this address serves HTTPS; hint: use https:// instead of http://"));
         }
 
+        if let Some((path, handler)) = request.uri().path().strip_prefix(ACTORS_PATH).zip(self.state.actors.get()) {
+            return Ok(self.answer_for_actor(handler, path.to_owned(), request).await);
+        }
+
         let mut table = self.state.table();
         if table.is_none() {
             Box::pin(claims::wait_for_table(&self.state, TABLE_TIMEOUT)).await;
@@ -119,6 +126,24 @@ impl Session {
         answer.body_mut().call = Some(call);
         route.service.count_response(answer.status());
         Ok(answer)
+    }
+
+    async fn answer_for_actor(&self, handler: &ActorHandler, path: String, request: Request) -> Answer {
+        let Some(mut call) = self.state.connections.begin_call(&self.state.actor_calls) else {
+            return overloaded(self.state.config.connections_max);
+        };
+
+        let method = request.method().clone();
+        let mut answer = handler(path, request).await.map(AnswerBody::new);
+        if is_subscription(&method, answer.headers()) {
+            call.set_endless();
+            // A follower resumes at another node without a loss, so a stop needn't wait for it.
+            let mut phase = self.state.phase.subscribe();
+            let closed = async move { drop(phase.wait_for(|phase| *phase == Phase::Closed).await.map(drop)) };
+            answer.body_mut().revoked = Some(Box::pin(closed));
+        }
+        answer.body_mut().call = Some(call);
+        answer
     }
 
     fn health(&self) -> Result<Answer, Problem> {

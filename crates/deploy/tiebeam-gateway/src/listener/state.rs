@@ -3,10 +3,13 @@
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
+use axum::extract::Request;
+use axum::response::Response;
+use futures::future::BoxFuture;
 use tiebeam_admin::{Network, ServiceAccess};
 use tiebeam_metrics::Scrape;
 use tiebeam_subsystem::Context;
@@ -45,6 +48,9 @@ pub(super) enum Phase {
     Closed,
 }
 
+/// Answers a request for a durable actor. It also gets the part of the path that names the actor.
+pub type ActorHandler = Box<dyn Fn(String, Request) -> BoxFuture<'static, Response> + Send + Sync>;
+
 pub(super) struct State {
     pub(super) config: ListenerConfig,
     /// The scheme and the address of each socket for HTTP.
@@ -62,6 +68,9 @@ pub(super) struct State {
     pub(super) closed_ports: Mutex<BTreeMap<u16, String>>,
     pub(super) failed_handshakes: AtomicU64,
     pub(super) unrouted: AtomicU64,
+    pub(super) actors: OnceLock<ActorHandler>,
+    /// The running requests for actors. Together they have the share of one service.
+    pub(super) actor_calls: Arc<AtomicUsize>,
 }
 
 impl State {
@@ -86,6 +95,8 @@ impl State {
             closed_ports: Mutex::default(),
             failed_handshakes: AtomicU64::new(0),
             unrouted: AtomicU64::new(0),
+            actors: OnceLock::new(),
+            actor_calls: Arc::default(),
         }
     }
 

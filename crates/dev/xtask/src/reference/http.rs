@@ -21,7 +21,8 @@ Every node serves this API for the whole cluster, by default at `http://127.0.0.
 A node describes the same operations at `/api/openapi.json`, from which you can [generate a client](../guides/admin-clients.md).";
 
 /// The headings of the tags whose names don't explain themselves.
-const HEADINGS: [(&str, &str); 2] = [("durable", "Durable actors"), ("rights", "Users, ACLs and quotas")];
+const HEADINGS: [(&str, &str); 3] =
+    [("durable", "Durable actors"), ("rights", "Users, ACLs and quotas"), ("shared-data", "Shared data")];
 
 /// The routes outside OpenAPI: a heading, and the module whose doc comment describes them after its first paragraph.
 const OTHER_ROUTES: [(&str, &str); 5] = [

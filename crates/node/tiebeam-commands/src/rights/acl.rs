@@ -13,7 +13,8 @@ use crate::application::{KindArgs, apply_kind};
 use crate::http::Node;
 use crate::output::{Output, show};
 
-const NAMED_RESOURCES: [&str; 7] = ["topic", "group", "transactional-id", "key", "definition", "service", "model"];
+const NAMED_RESOURCES: [&str; 9] =
+    ["topic", "group", "transactional-id", "key", "definition", "service", "model", "actor", "shared-data"];
 
 #[derive(Debug, Subcommand)]
 pub(super) enum AclCommand {
@@ -30,7 +31,8 @@ pub(super) enum AclCommand {
     /// Add an ACL for each action.
     #[command(after_help = "Examples:\n  tiebeam acl add reports read topic orders\n  \
                             tiebeam acl add shop read,write key shop/ --prefix\n  \
-                            tiebeam acl add shop call service prices")]
+                            tiebeam acl add shop call service prices\n  \
+                            tiebeam acl add shop call actor cart/ --prefix")]
     Add(Rule),
     /// Remove the ACLs that were added with the same arguments.
     #[command(after_help = "Example: tiebeam acl remove reports read topic orders")]
@@ -43,13 +45,14 @@ pub(super) struct Rule {
     /// The name of the user, or * for all.
     user: String,
     /// With commas between them: read, write, create, delete, alter, describe, describe-configs, alter-configs,
-    /// idempotent-write, cluster-action or all. For a service or a model: call.
+    /// idempotent-write, cluster-action or all. For a service, a model or an actor: call.
     #[arg(value_parser = parse_actions)]
     actions: Actions,
-    /// The type of the resources: topic, group, transactional-id, cluster, key, definition, service or model.
+    /// The type of the resources: topic, group, transactional-id, cluster, key, definition, service, model, actor or
+    /// shared-data.
     #[arg(value_parser = parse_resource)]
     resource: Resource,
-    /// The name of the resource, or * for all. The cluster needs none.
+    /// The name of the resource, or * for all. An actor is named KIND/KEY. The cluster needs none.
     #[arg(required_if_eq_any = NAMED_RESOURCES.map(|kind| ("resource", kind)))]
     name: Option<String>,
     /// Apply to all resources whose names begin with the name.
@@ -133,19 +136,35 @@ impl Rule {
                     changed.push(acl.into());
                 }
             }
-            (Actions::Call, Resource::Called(callee)) => {
-                let acl: CallAcl = match change {
-                    Change::Add => {
-                        node.send(AddCallAcl::new(user, callee, name).pattern(pattern).effect(effect).host(host))?
+            (actions, Resource::Called(callee)) => {
+                let actions = match actions {
+                    Actions::Call => vec![None],
+                    Actions::Others(_) if matches!(callee, Callee::Service | Callee::Model) => {
+                        bail!("a {callee} has only the action call")
                     }
-                    Change::Remove => {
-                        node.send(RemoveCallAcl::new(user, callee, name).pattern(pattern).effect(effect).host(host))?
-                    }
+                    Actions::Others(actions) => actions.iter().copied().map(Some).collect(),
                 };
-                changed.push(acl.into());
+                for action in actions {
+                    let acl: CallAcl = match change {
+                        Change::Add => node.send(
+                            AddCallAcl::new(user, callee, name)
+                                .action(action)
+                                .pattern(pattern)
+                                .effect(effect)
+                                .host(host),
+                        )?,
+                        Change::Remove => node.send(
+                            RemoveCallAcl::new(user, callee, name)
+                                .action(action)
+                                .pattern(pattern)
+                                .effect(effect)
+                                .host(host),
+                        )?,
+                    };
+                    changed.push(acl.into());
+                }
             }
             (Actions::Call, Resource::Other(resource)) => bail!("a {resource} has no action call"),
-            (Actions::Others(_), Resource::Called(callee)) => bail!("a {callee} has only the action call"),
         }
         Ok(())
     }
@@ -158,8 +177,10 @@ impl From<Acl> for Row {
 }
 
 impl From<CallAcl> for Row {
-    fn from(CallAcl { user, effect, resource, pattern, name, host, .. }: CallAcl) -> Self {
-        Self { user, effect, action: "call".to_owned(), resource: resource.to_string(), pattern, name, host }
+    fn from(acl: CallAcl) -> Self {
+        let action = acl.action_name();
+        let CallAcl { user, effect, resource, pattern, name, host, .. } = acl;
+        Self { user, effect, action, resource: resource.to_string(), pattern, name, host }
     }
 }
 
@@ -175,7 +196,9 @@ fn parse_resource(text: &str) -> Result<Resource> {
     if let Ok(callee) = text.parse() {
         return Ok(Resource::Called(callee));
     }
-    text.parse::<ResourceType>().map(Resource::Other).map_err(|expected| anyhow!("{expected}, service, model"))
+    text.parse::<ResourceType>()
+        .map(Resource::Other)
+        .map_err(|expected| anyhow!("{expected}, service, model, actor, shared-data"))
 }
 
 fn list(node: &Node, user: Option<String>) -> Result<Vec<Row>> {

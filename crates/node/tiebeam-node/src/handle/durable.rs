@@ -4,7 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tiebeam_actor::ChildError;
-use tiebeam_durable::{Actors, Durable, DurableActors};
+use tiebeam_durable::{Actors, Durable, DurableActors, Follow};
+use tiebeam_durable_host::token::{self, ActorToken};
 use tiebeam_event_store::Events;
 use tiebeam_kv::Kv;
 use tiebeam_log::{Client, Route};
@@ -57,6 +58,17 @@ impl Handle {
     #[must_use]
     pub fn durable<A: Durable>(&self) -> Actors<A> {
         self.durable.durable_actors.of()
+    }
+
+    /// Begins a token with which a browser reaches the actor of the type `A` with `key` at the ingress. The actor's methods
+    /// learn `caller`, so pass the name of a user that the application has signed in.
+    pub fn actor_token<A: Durable>(&self, key: impl Into<String>, caller: impl Into<String>) -> ActorToken {
+        token::of_type::<A>(self.rights.clone(), key.into(), caller.into())
+    }
+
+    /// Follows the events of the type `E` and the notices that the workflow instance `id` emits.
+    pub fn follow_workflow<E>(&self, id: impl Into<String>) -> Follow<E> {
+        tiebeam_durable::follow_workflow(&self.durable.durable_actors, &self.durable.workflows, id.into())
     }
 
     /// Returns the durable actors of all kinds, to inspect them or to call them with JSON.

@@ -69,6 +69,7 @@ pub(super) fn workflow_host(
     let Setup { config, handle, replicas, .. } = setup;
     let register = |registry: &mut Registry| {
         set_task_runners(registry);
+        tiebeam_workflow::set_stream_sink(registry, tiebeam_durable::stream_sink(handle.durable_actors()));
         apps.register_workflows(registry);
     };
     let host =
@@ -91,7 +92,7 @@ fn durable_host(handle: &Handle, replicas: Option<Replicas>, apps: &Apps) -> Res
     });
 
     let clients = (handle.durable_actors().clone(), handle.workflows().clone(), open);
-    Ok(DurableHost::new(&handle.context, replicas, codes, clients))
+    Ok(DurableHost::new(&handle.context, replicas, codes, clients, handle.rights.clone()))
 }
 
 fn event_store(Setup { config, handle, disk, .. }: &Setup<'_>) -> EventStore {

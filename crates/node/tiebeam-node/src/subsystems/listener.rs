@@ -9,6 +9,7 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use tiebeam_actor::Strategy;
 use tiebeam_admin::{AccessControl, ServiceAccess, Tls};
+use tiebeam_durable_host::ActorIngress;
 use tiebeam_gateway::listener::{HttpSocket, ListenerConfig, ServiceListener};
 use tiebeam_metrics::Scrape;
 use tiebeam_resources::process::open_files_max;
@@ -64,6 +65,8 @@ impl Listener {
         let access = AccessControl::new(running.borrow().access_rules().unwrap_or_default());
         let tokens = ServiceAccess::new(access.clone(), handle.rights.clone());
         let serving = ServiceListener::new(config, sockets, &handle.context, handle.deployments().clone(), tokens);
+        let actors = ActorIngress::new(handle.context.clone(), handle.durable_actors().clone(), handle.rights.clone());
+        serving.serve_actors(Box::new(move |path, request| actors.clone().answer(path, request)));
         Self { serving, node: Arc::clone(&handle.context.name), certificates, access, running }
     }
 }

@@ -3,7 +3,10 @@
 use std::time::Duration;
 
 use tiebeam_node::Node;
-use tiebeam_node::shared_data::{SHARED_ENTRY_BYTES_MAX, SharedData, SharedDataError};
+use tiebeam_node::shared_data::{SHARED_ENTRY_BYTES_MAX, SharedData, SharedDataError, host};
+use tiebeam_testkit::Wait;
+
+use crate::settings::http;
 
 /// Waits until `condition` holds, and checks it after each change.
 async fn until_agreed(data: &SharedData, condition: impl Fn() -> bool) {
@@ -62,5 +65,46 @@ async fn oversized_entry_is_refused_and_the_largest_one_is_accepted() {
     assert_eq!(files.get("a"), None);
     files.put("a", vec![0; SHARED_ENTRY_BYTES_MAX - 100]).unwrap();
     assert_eq!(files.get("a").map(|value| value.len()), Some(SHARED_ENTRY_BYTES_MAX - 100));
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn counters_shrink_after_restarts_and_deletions() {
+    let dir = tempfile::tempdir().unwrap();
+    for _ in 0..3 {
+        let node = Node::builder().dir(dir.path()).start().await.unwrap();
+        node.handle().shared_data().await.unwrap().counter("starts").add(1).unwrap();
+        node.stop().await;
+    }
+
+    let node = Node::builder().dir(dir.path()).start().await.unwrap();
+    let data = node.handle().shared_data().await.unwrap();
+    data.counter("brief").add(1).unwrap();
+    data.counter("brief").delete().unwrap();
+    assert_eq!(host::entry_count(&data), 4);
+    Wait::secs(90).until_true("one entry is left", || host::entry_count(&data) == 1).await;
+    assert_eq!(data.counter("starts").get(), 3);
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn damaged_file_is_set_aside_and_reported_and_the_others_are_read() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = Node::builder().dir(dir.path()).start().await.unwrap();
+    for name in ["a", "b"] {
+        assert_eq!(http(&node, &format!("POST /api/shared-data/counters/{name}"), "").await.0, 200);
+    }
+    node.stop().await;
+
+    let folder = dir.path().read_dir().unwrap().map(|entry| entry.unwrap().path().join("shared-data"));
+    let folder = folder.chain([dir.path().join("shared-data")]).find(|folder| folder.exists()).unwrap();
+    let file = folder.read_dir().unwrap().next().unwrap().unwrap().path();
+    std::fs::write(&file, &std::fs::read(&file).unwrap()[1..]).unwrap();
+
+    let node = Node::builder().dir(dir.path()).start().await.unwrap();
+    let data = node.handle().shared_data().await.unwrap();
+    assert_eq!(data.counter("a").get() + data.counter("b").get(), 1);
+    let is_listed = async || format!("{:?}", node.problems().await).contains("shared_data_damaged");
+    Wait::secs(60).until("the problem is listed", is_listed).await;
     node.stop().await;
 }

@@ -16,7 +16,7 @@ use crate::page_error::PageError;
 use crate::resource;
 use crate::view::View;
 
-/// The action of the ACLs for services and models.
+/// The action of an ACL that names none.
 const CALL: &str = "call";
 
 const ACTIONS: &[&str] = &[
@@ -33,7 +33,8 @@ const ACTIONS: &[&str] = &[
     "idempotent-write",
     "all",
 ];
-const RESOURCES: &[&str] = &["topic", "group", "key", "definition", "service", "model", "transactional-id", "cluster"];
+const RESOURCES: &[&str] =
+    &["topic", "group", "key", "definition", "service", "model", "actor", "shared-data", "transactional-id", "cluster"];
 
 /// An [`Acl`] or a [`CallAcl`].
 pub(super) struct Rule {
@@ -59,8 +60,10 @@ pub(super) async fn read(context: &Context) -> Result<Vec<Rule>, PageError> {
             host,
         });
     }
-    for CallAcl { user, effect, resource, pattern, name, host, .. } in context.ask(ListCallAcls::new()).await? {
-        rules.push(Rule { user, effect, action: CALL.to_owned(), resource: resource.to_string(), pattern, name, host });
+    for acl in context.ask(ListCallAcls::new()).await? {
+        let action = acl.action_name();
+        let CallAcl { user, effect, resource, pattern, name, host, .. } = acl;
+        rules.push(Rule { user, effect, action, resource: resource.to_string(), pattern, name, host });
     }
     rules.sort_by(|a, b| a.user.cmp(&b.user));
     Ok(rules)
@@ -144,12 +147,16 @@ pub(super) async fn change(context: &Context, address: &Address, fields: &Fields
     let kind = fields.parse::<ResourceType>("resource");
     let callee = fields.parse::<Callee>("resource");
 
-    let answer = match (address.require("do")?, fields.get("operation")) {
-        ("create", CALL) => {
-            context.run(AddCallAcl::new(user, callee?, name).pattern(pattern).effect(effect).host(host))
+    let is_call = fields.get("operation") == CALL;
+    let answer = match (address.require("do")?, is_call || callee.is_ok()) {
+        ("create", true) => {
+            let action = if is_call { None } else { Some(action?) };
+            context.run(AddCallAcl::new(user, callee?, name).action(action).pattern(pattern).effect(effect).host(host))
         }
-        ("delete", CALL) => {
-            context.run(RemoveCallAcl::new(user, callee?, name).pattern(pattern).effect(effect).host(host))
+        ("delete", true) => {
+            let action = if is_call { None } else { Some(action?) };
+            context
+                .run(RemoveCallAcl::new(user, callee?, name).action(action).pattern(pattern).effect(effect).host(host))
         }
         ("create", _) => {
             context.run(AddAcl::new(user, action?, kind?, name).pattern(pattern).effect(effect).host(host))

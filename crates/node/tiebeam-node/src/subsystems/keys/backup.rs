@@ -18,7 +18,7 @@ use tiebeam_api::binding::BINDINGS_PREFIX;
 use tiebeam_api::bridge::{BRIDGES_PREFIX, DECLARED_PREFIX, STATE_PREFIX};
 use tiebeam_api::declared;
 use tiebeam_api::model::MODELS_PREFIX;
-use tiebeam_api::rights::RIGHTS_PREFIX;
+use tiebeam_api::rights::{ACTOR_TOKEN_KEY, RIGHTS_PREFIX};
 use tiebeam_api::route::ROUTES_PREFIX;
 use tiebeam_api::{RESERVED_PREFIXES, SCHEMAS_PREFIX};
 use tiebeam_kv::{EpochCause, Keys, Kv, KvError, OPS_MAX, Op, Page, REVISION_GAP, Txn};
@@ -95,6 +95,8 @@ impl<'a> Pieces<'a> {
 /// Returns whether a key belongs to the cluster's users. The others describe this cluster's nodes and groups.
 fn is_saved(key: &str) -> bool {
     match RESERVED_PREFIXES.iter().find(|prefix| key.starts_with(**prefix)).copied() {
+        // A copy of a cluster must not accept the tokens of the original.
+        Some(_) if key == ACTOR_TOKEN_KEY => false,
         // A restored bridge is paused, so that a copy of a cluster takes no messages from the queues of the original.
         Some(BRIDGES_PREFIX) => key.starts_with(DECLARED_PREFIX),
         Some(_) if key.starts_with(declared::PREFIX) => !key.starts_with(declared::CREATIONS_PREFIX),
