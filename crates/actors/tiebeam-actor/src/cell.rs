@@ -7,6 +7,7 @@ use std::sync::{Arc, MutexGuard};
 
 use crate::credits::Admission;
 use crate::message::{EncodedMessage, table_of};
+use crate::message_types::note_mismatch;
 use crate::process::{
     Delivered, EncodedInbox, InboundMessage, MailboxLimit, MessageCounts, Process, ProcessFlags, ProcessStatus,
     Rejected,
@@ -20,7 +21,6 @@ use crate::relations::Relations;
 use crate::remote::runtime_calls::RESERVED_TAGS_MIN;
 use crate::scheduler::Scheduler;
 use crate::signal::Signal;
-use crate::system::message_types::note_mismatch;
 use crate::{Actor, CallError, ExitKind, ExitReason, Pid, ReplyTo, System};
 
 impl<A: Actor> ActorCell<A> {

@@ -55,6 +55,9 @@ mod actor;
 mod cell;
 mod ctx;
 mod message;
+#[doc(hidden)]
+pub mod message_types;
+mod mismatches;
 mod turn;
 
 // Sending messages to actors, inspecting and starting them.
@@ -114,11 +117,11 @@ pub use supervisor::{
     AutoShutdown, ChildCounts, ChildError, ChildSpec, DynamicSpec, DynamicSupervisor, Intensity, PartitionSupervisor,
     Shutdown, Strategy, Supervisor, SupervisorSpec,
 };
+#[doc(hidden)]
+pub use system::Incident;
 pub use system::{
     Crash, Load, ProcessInfo, ProcessTree, Rank, Supervised, System, SystemConfig, kill_all, owner_of, set_owner,
 };
-#[doc(hidden)]
-pub use system::{Incident, message_types};
 pub use task::{Task, TaskSupervisor};
 pub use test_ctx::TestCtx;
 pub use trace::{Trace, TraceEvent, TraceKind, TraceLimits};

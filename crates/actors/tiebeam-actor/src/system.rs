@@ -4,13 +4,12 @@
 mod backpressure;
 mod crash_log;
 mod introspect;
-pub mod message_types;
 mod metrics;
 mod names;
 mod offers;
 mod owner;
 mod processes;
-mod remote;
+pub(crate) mod remote;
 mod runtime_calls;
 mod supervision;
 
@@ -33,6 +32,7 @@ pub use supervision::{Load, Supervised};
 use tiebeam_world::{lock, read_lock, undo, write_lock};
 
 use crate::loss_log::LossLog;
+use crate::mismatches::Mismatches;
 use crate::process::Process;
 use crate::raw::{current, oneshot};
 use crate::scheduler::{self, Scheduler};
@@ -41,7 +41,6 @@ use crate::{CallError, ExitKind, ExitReason, Pid, Polled, Ref, RegisterError, Ro
 use backpressure::Backpressure;
 use crash_log::CrashLog;
 use crash_log::IncidentObserver;
-use message_types::Mismatches;
 use names::Names;
 use offers::Offers;
 use owner::Owner;

@@ -158,7 +158,8 @@ fn all_read_shapes(node: &Node, to: &[NodeId]) -> bool {
     let sessions = node.sessions();
     to.iter().all(|peer| match sessions.get(peer) {
         Some(session) => session.peer.agreed().features.contains(Features::CLUSTER_VERSION_5),
-        None => likely_version(node, &sessions) >= ClusterVersion::V5,
+        // Upgraded cores don't prove that an edge is upgraded too.
+        None => known_version(node) >= ClusterVersion::V5,
     })
 }
 

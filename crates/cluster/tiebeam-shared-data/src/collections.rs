@@ -7,8 +7,8 @@ use bytes::Bytes;
 use tiebeam_wire::ClusterVersion;
 
 use crate::count::Count;
-use crate::entry::{EntryValue, Key, Shard, entries_from};
-use crate::error::SharedDataError;
+use crate::entry::{EntryValue, Key, Shard, entries_from, size_of_entry};
+use crate::error::{SHARED_ENTRY_BYTES_MAX, SharedDataError};
 use crate::replica::Replica;
 
 /// How many entries one change removes when a collection is cleared, so that its delta stays small.
@@ -154,6 +154,12 @@ impl Collection {
 
     /// Replaces the values that this node has seen, so that an entry doesn't grow with the replicas that write it.
     fn put(&self, key: Key, value: EntryValue) -> Result<(), SharedDataError> {
+        let replaced = self.get(&key).map_or(0, |old| size_of_entry(&key, &old));
+        let growth = size_of_entry(&key, &value).saturating_sub(replaced);
+        if (1..=SHARED_ENTRY_BYTES_MAX).contains(&growth) {
+            self.replica.make_room(&self.name, growth)?;
+        }
+
         self.replica.change(&self.name, |shard, writer| shard.put(writer.replica, writer.timestamp, key, value))
     }
 

@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tiebeam_cluster::Member;
 use tiebeam_crdt::ReplicaId;
 use tiebeam_crdt::replicator::ShardId;
 use tiebeam_wire::ClusterVersion;
@@ -13,12 +12,10 @@ use crate::count::Count;
 use crate::entry::{Key, NO_REPLICA, all_shards};
 use crate::error::SharedDataError;
 use crate::replica::{Replica, wall_ms};
+use crate::writers::{ABSENCE_MAX, Status, Writers};
 
 /// The time between two rounds. Any change reaches all connected nodes within it.
 const ROUND: Duration = Duration::from_secs(10);
-
-/// How long a deletion is remembered for a node that is down, and may still add to the counter.
-const DELETION_MEMORY: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// What a round has found. Only what holds in two rounds is acted on, so that changes under way have arrived.
 #[derive(Debug, Default)]
@@ -29,17 +26,19 @@ struct Round {
 
 /// Compacts the counters whenever this core is responsible. Never returns.
 pub(crate) async fn run(replica: Arc<Replica>) {
+    let mut writers = Writers::default();
     let mut previous: Option<Round> = None;
     // The revision and the ended replicas for which nothing is left to do.
     let mut finished = None;
 
     loop {
         tiebeam_world::sleep(ROUND).await;
-        let current = look(&replica);
+        let current = look(&replica, &mut writers);
 
         if let (Some(current), Some(previous)) = (&current, &previous) {
             let ended = &current.ended & &previous.ended;
-            let memory = if current.are_all_up && previous.are_all_up { ROUND } else { DELETION_MEMORY };
+            // A node that is down may add to a counter without knowing that it was deleted.
+            let memory = if current.are_all_up && previous.are_all_up { ROUND } else { ABSENCE_MAX };
             let state = Some((replica.revision(), ended.clone()));
             if state != finished {
                 let has_deletions = compact(&replica, &ended, memory).await;
@@ -52,7 +51,7 @@ pub(crate) async fn run(replica: Arc<Replica>) {
 
 /// Returns `None` unless this core is the lowest voter, and has the data of all others. Two cores that fold at once
 /// would overwrite each other's sums.
-fn look(replica: &Replica) -> Option<Round> {
+fn look(replica: &Replica, known: &mut Writers) -> Option<Round> {
     let cluster = &replica.cluster;
     let voters = cluster.voters();
     if cluster.version() < ClusterVersion::V5 || voters.nodes.first() != Some(&cluster.node()) {
@@ -70,13 +69,15 @@ fn look(replica: &Replica) -> Option<Round> {
     }
 
     let members = cluster.members();
-    let has_left = |member: &Member| cluster.has_left(member.node, member.incarnation);
-    let may_run = |writer: &ReplicaId| {
-        let member = members.iter().find(|member| member.node == writer.node);
-        member.is_some_and(|member| member.incarnation <= writer.incarnation && !has_left(member))
+    let status = |writer: ReplicaId| match members.iter().find(|member| member.node == writer.node) {
+        _ if cluster.has_left(writer.node, writer.incarnation) => Status::Ended,
+        Some(member) if member.incarnation > writer.incarnation => Status::Ended,
+        Some(member) if member.live => Status::Up,
+        Some(_) => Status::Down,
+        None => Status::Unlisted,
     };
-    writers.retain(|writer| !may_run(writer));
-    Some(Round { ended: writers, are_all_up: members.iter().all(|member| member.live || has_left(member)) })
+    let are_all_up = known.observe(tiebeam_world::now(), &writers, status);
+    Some(Round { ended: known.ended().clone(), are_all_up })
 }
 
 /// Folds the parts of the `ended` replicas, and forgets the deletions that are older than `memory`. Returns whether

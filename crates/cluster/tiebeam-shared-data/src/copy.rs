@@ -54,7 +54,7 @@ impl LocalCopy {
         };
 
         // Below cluster version 5 there is no flush, and this at least sends the changes that wait.
-        self.replica.digests();
+        self.replica.push_now();
         let ((), flushed) = futures::join!(store, self.flush());
         if let Err(error) = flushed {
             tracing::info!(%error, "the node stops before its shared data is confirmed");

@@ -8,18 +8,18 @@
 //!
 //! **Folding** keeps a counter small, although each start of a node is a new replica: one core moves the parts of
 //! ended replicas into a single entry. That entry remembers the latest parts that it took. So a last write of such a
-//! replica that arrives late, through a node that was cut off, adds only the difference.
+//! replica that arrives late, through a node that was cut off, adds only the difference. Its key has the time at which it
+//! began, so that a restored backup brings its own entry instead of overwriting that of the new cluster.
 
 use std::collections::BTreeMap;
 
 use tiebeam_crdt::{ReplicaId, Timestamp, WriteError};
-use tiebeam_wire::{Incarnation, NodeId};
+use tiebeam_wire::Incarnation;
 
 use crate::entry::{Amount, EntryValue, Key, NO_REPLICA, Shard, entries_from};
 
-/// Take the place of a replica in the keys of the marker and of the folded parts.
+/// Takes the place of a replica in the key of the marker. The key of a folded entry has the same node.
 const MARKER: ReplicaId = NO_REPLICA;
-const FOLDED: ReplicaId = ReplicaId::new(NodeId(0), Incarnation(1));
 
 /// How many folded parts a counter remembers.
 const RECENT_MAX: usize = 16;
@@ -38,12 +38,12 @@ pub(crate) struct Count<'a> {
     name: &'a str,
     /// The last generation that was deleted.
     deleted: Option<u64>,
-    /// The parts that count, with the folded one.
+    /// The parts that count, with the folded entries.
     parts: BTreeMap<ReplicaId, Part>,
     /// The parts that were deleted, and have arrived again.
     dead: Vec<ReplicaId>,
-    /// The parts that the folded one contains, the latest last.
-    recent: Vec<(ReplicaId, Amount)>,
+    /// For each folded entry, the parts that it remembers, the latest last.
+    recent: BTreeMap<ReplicaId, &'a [(ReplicaId, Amount)]>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -55,7 +55,7 @@ struct Part {
 impl<'a> Count<'a> {
     pub(crate) fn read(shard: &'a Shard, name: &'a str) -> Self {
         let mut count =
-            Self { shard, name, deleted: None, parts: BTreeMap::new(), dead: Vec::new(), recent: Vec::new() };
+            Self { shard, name, deleted: None, parts: BTreeMap::new(), dead: Vec::new(), recent: BTreeMap::new() };
 
         // The marker has the first key.
         let first = Key::count(name, MARKER);
@@ -79,7 +79,7 @@ impl<'a> Count<'a> {
             }
             count.parts.insert(replica, Part { amount, generation });
             if let EntryValue::Folded { recent, .. } = value {
-                count.recent.clone_from(recent);
+                count.recent.insert(replica, recent);
             }
         }
         count
@@ -123,13 +123,16 @@ impl<'a> Count<'a> {
 
     /// Moves the parts of ended replicas into the folded one. Only one replica at a time may do this.
     pub(crate) fn fold(&self, writer: Writer, has_ended: &dyn Fn(ReplicaId) -> bool) -> Result<Shard, WriteError> {
-        let is_foldable = |replica: &ReplicaId| *replica != FOLDED && has_ended(*replica);
+        let is_foldable = |replica: &ReplicaId| replica.node != MARKER.node && has_ended(*replica);
         let ended: Vec<ReplicaId> = self.parts.keys().copied().filter(is_foldable).collect();
         let Some(first) = ended.first() else { return Ok(Shard::new()) };
 
         let empty = Part { amount: Amount::default(), generation: self.parts[first].generation };
-        let Part { mut amount, mut generation } = self.parts.get(&FOLDED).copied().unwrap_or(empty);
-        let mut recent = self.recent.clone();
+        let new_owner = ReplicaId::new(MARKER.node, Incarnation(writer.timestamp.wall_ms.max(1)));
+        let owner = self.recent.keys().next().copied().unwrap_or(new_owner);
+        let Part { mut amount, mut generation } = self.parts.get(&owner).copied().unwrap_or(empty);
+        let mut recent = self.recent.get(&owner).copied().unwrap_or_default().to_vec();
+
         for replica in &ended {
             let part = self.parts[replica];
             amount.grow(self.folded_of(*replica), part.amount);
@@ -146,7 +149,7 @@ impl<'a> Count<'a> {
             recent.remove(oldest);
         }
 
-        let mut delta = self.put(writer, FOLDED, EntryValue::Folded { amount, generation, recent })?;
+        let mut delta = self.put(writer, owner, EntryValue::Folded { amount, generation, recent })?;
         delta.merge(&self.remove(&ended));
         Ok(delta)
     }
@@ -171,8 +174,8 @@ impl<'a> Count<'a> {
     }
 
     fn folded_of(&self, replica: ReplicaId) -> Amount {
-        let found = self.recent.iter().find(|(other, _)| *other == replica);
-        found.map(|(_, amount)| *amount).unwrap_or_default()
+        let found = self.recent.values().copied().flatten().filter(|(other, _)| *other == replica);
+        found.map(|(_, amount)| *amount).max_by_key(|amount| (amount.up, amount.down)).unwrap_or_default()
     }
 
     fn put(&self, writer: Writer, owner: ReplicaId, value: EntryValue) -> Result<Shard, WriteError> {
@@ -202,6 +205,8 @@ impl Amount {
 
 #[cfg(test)]
 mod tests {
+    use tiebeam_wire::NodeId;
+
     use super::*;
 
     /// The copy of one replica.
@@ -256,7 +261,23 @@ mod tests {
             core.fold_node(2);
         }
         assert_eq!((core.value(), core.shard.value_count()), (2000, 1));
-        assert_eq!(Count::read(&core.shard, "c").recent.len(), RECENT_MAX);
+        assert_eq!(Count::read(&core.shard, "c").recent.values().copied().flatten().count(), RECENT_MAX);
+    }
+
+    #[test]
+    fn restored_sum_is_added_to_that_of_the_new_cluster() {
+        let mut clusters = [(1, 1_000_000), (2, 5)].map(|(start, sum)| {
+            let mut core = Copy::new(1, start);
+            core.writer.timestamp.wall_ms = 1000 * start;
+            let mut edge = Copy::new(2, start);
+            edge.add(sum);
+            core.meet(&mut edge);
+            core.fold_node(2);
+            core
+        });
+        let [backup, new] = &mut clusters;
+        new.meet(backup);
+        assert_eq!(new.value(), 1_000_005);
     }
 
     #[test]

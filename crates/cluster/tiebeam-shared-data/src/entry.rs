@@ -3,11 +3,14 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use tiebeam_crdt::replicator::{Config, ShardId};
-use tiebeam_crdt::{DotStore, ReplicaId, Timestamped};
+use tiebeam_crdt::{DotStore, ReplicaId, StateChunk, Timestamped};
 use tiebeam_wire::{Incarnation, NodeId};
 
 /// The entries of all collections whose names have the same hash.
 pub(crate) type Shard = DotStore<Key, Timestamped<EntryValue>>;
+
+/// A part of a shard, without the entries that its receiver has.
+pub(crate) type Chunk = StateChunk<Key, Timestamped<EntryValue>>;
 
 /// The lowest id, which no node has.
 pub(crate) const NO_REPLICA: ReplicaId = ReplicaId::new(NodeId(0), Incarnation(0));
@@ -91,8 +94,14 @@ impl EntryValue {
     }
 }
 
+/// Returns about how many bytes the texts and the value of an entry have.
+pub(crate) fn size_of_entry(key: &Key, value: &EntryValue) -> usize {
+    let value_bytes = if let EntryValue::Value(value) = value { value.len() } else { 0 };
+    key.collection().len() + key.text().map_or(0, str::len) + value_bytes
+}
+
 /// Returns the entries of the collection of `first`, from that key on. Those of disconnected replicas count as well.
-pub(crate) fn entries_from<'a>(shard: &'a Shard, first: &'a Key) -> impl Iterator<Item = (&'a Key, &'a EntryValue)> {
+pub(crate) fn entries_from<'a>(shard: &'a Shard, first: &Key) -> impl Iterator<Item = (&'a Key, &'a EntryValue)> {
     let is_in_collection = |key: &Key| key.has_kind_of(first) && key.collection() == first.collection();
     let entries = shard.iter_from(first).take_while(move |(key, _)| is_in_collection(key));
     entries.map(|(key, entry)| (key, &entry.value))

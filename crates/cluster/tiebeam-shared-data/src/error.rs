@@ -5,6 +5,9 @@ use tiebeam_wire::UpgradeNeeded;
 /// The maximum number of entries of all collections whose names have the same hash modulo 64. More are refused.
 pub const SHARED_ENTRIES_MAX: usize = 100_000;
 
+/// The maximum size in bytes of the sets and maps whose names have the same hash modulo 64. More is refused.
+pub const SHARED_BYTES_MAX: usize = 256 * 1024 * 1024;
+
 /// The maximum size of an entry in bytes, including its name and the name of its collection. A larger one is refused.
 pub const SHARED_ENTRY_BYTES_MAX: usize = 64 * 1024;
 
@@ -48,12 +51,20 @@ pub enum SharedDataError {
         /// A majority of the voting cores.
         needed: usize,
     },
+    /// There is no room for the bytes of another entry; removals still work.
+    #[error("shared data is full: {collection:?} and the other collections in its shard have {limit} bytes, the limit")]
+    NoRoom {
+        /// The name of the collection that was to be changed.
+        collection: String,
+        /// [`SHARED_BYTES_MAX`].
+        limit: usize,
+    },
 }
 
 impl SharedDataError {
     /// Returns whether the same request can succeed later.
     #[must_use]
     pub const fn is_retryable(&self) -> bool {
-        matches!(self, Self::Full { .. } | Self::NotStored { .. })
+        matches!(self, Self::Full { .. } | Self::NoRoom { .. } | Self::NotStored { .. })
     }
 }

@@ -8,9 +8,11 @@ use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use tiebeam_actor::{Actor, Addr, Ctx, Deferred, ExitReason, Handler, MessageTable, ReplyTo};
 use tiebeam_cluster::groups::GroupEvent;
-use tiebeam_crdt::ReplicaId;
-use tiebeam_crdt::replicator::Event;
+use tiebeam_crdt::replicator::{Event, ShardId};
+use tiebeam_crdt::{CausalContext, Dot, ReplicaId, STORE_VERSION};
+use tiebeam_wire::codec;
 
+use crate::entry::{Chunk, Shard, all_shards, size_of_entry};
 use crate::flush::FLUSH_TIMEOUT;
 use crate::replica::{Peer, Replica};
 use crate::storage::Storage;
@@ -18,6 +20,9 @@ use crate::storage::Storage;
 /// The group of all copies. Its members stay in it while their node drains.
 const SCOPE: &str = "tiebeam";
 const GROUP: &str = "shared-data";
+
+/// About the size of the answer to a [`Fetch`].
+const CHUNK_BYTES: usize = 1024 * 1024;
 
 /// Receives the changes of other nodes.
 pub(crate) struct ReplicaActor {
@@ -37,7 +42,16 @@ struct Frame {
 #[derive(Serialize, Deserialize)]
 struct Store {
     from: ReplicaId,
-    digests: Bytes,
+    digests: Vec<u64>,
+}
+
+/// Asks the sender of a [`Store`] for a [`Chunk`]. From cluster version 5 on.
+#[derive(Serialize, Deserialize)]
+struct Fetch {
+    shard: ShardId,
+    /// The encoded context of the asker's shard.
+    seen: Bytes,
+    after: Option<Dot>,
 }
 
 /// The actor of another node, as the replica `me` addresses it.
@@ -63,7 +77,7 @@ impl Actor for ReplicaActor {
     }
 
     fn table() -> MessageTable<Self> {
-        MessageTable::new().cast::<Frame>(1).call_deferred::<Store>(2).unchecked()
+        MessageTable::new().cast::<Frame>(1).call_deferred::<Store>(2).call::<Fetch>(3).unchecked()
     }
 }
 
@@ -80,18 +94,61 @@ impl Deferred<Store> for ReplicaActor {
 
     async fn handle_call(&mut self, Store { from, digests }: Store, reply_to: ReplyTo<bool>, ctx: &mut Ctx<Self>) {
         let Some(storage) = self.storage.clone() else { return reply_to.send(false) };
-        self.replica.compare(from, digests);
-
         let replica = Arc::clone(&self.replica);
+
         let fetch_and_store = async move {
-            let mut changes = replica.watch_peers();
-            while !replica.has_synced_from(from) && changes.changed().await.is_ok() {}
+            fetch_differences(&replica, from, &digests).await?;
             storage.wait_until_stored(replica.revision()).await;
+            Some(())
         };
         ctx.spawn_task(async move {
-            let is_stored = tiebeam_world::timeout(FLUSH_TIMEOUT, fetch_and_store).await.is_ok();
-            reply_to.send(is_stored);
+            let outcome = tiebeam_world::timeout(FLUSH_TIMEOUT, fetch_and_store).await;
+            reply_to.send(matches!(outcome, Ok(Some(()))));
         });
+    }
+}
+
+/// Fetches each shard that differs from the one of `from`. Pushed changes and the rounds of digests can't prove that a
+/// change has arrived, because they may overtake each other.
+async fn fetch_differences(replica: &Replica, from: ReplicaId, digests: &[u64]) -> Option<()> {
+    let peer = replica.peers().remove(&from)?;
+    for id in all_shards() {
+        if replica.read_shard(id, Shard::digest) == *digests.get(usize::from(id.0))? {
+            continue;
+        }
+
+        let mut after = None;
+        loop {
+            let seen = replica.read_shard(id, |shard| shard.context().clone());
+            let chunk = peer.fetch(id, &seen, after).await?;
+            replica.merge_chunk(id, &chunk).ok()?;
+            after = chunk.next;
+            if after.is_none() {
+                break;
+            }
+        }
+    }
+    Some(())
+}
+
+impl Handler<Fetch> for ReplicaActor {
+    type Reply = Option<Bytes>;
+
+    async fn handle(&mut self, Fetch { shard, seen, after }: Fetch, _: &mut Ctx<Self>) -> Option<Bytes> {
+        let id = all_shards().find(|id| *id == shard)?;
+        let seen: CausalContext = codec::decode(STORE_VERSION, &seen).ok()?;
+
+        self.replica.read_shard(id, |shard| {
+            // Entries that the asker has take no room, so a chunk can cover many of them.
+            let later = shard.entries().skip_while(|(dot, ..)| Some(*dot) <= after);
+            let mut bytes = 0;
+            let covered = later.take_while(|(dot, key, entry)| {
+                bytes += if seen.contains(dot) { 8 } else { 32 + size_of_entry(key, &entry.value) };
+                bytes <= CHUNK_BYTES
+            });
+            let chunk = shard.chunk(&seen, after, covered.count());
+            Some(codec::encode(STORE_VERSION, &chunk).into())
+        })
     }
 }
 
@@ -122,7 +179,7 @@ impl Peer for RemoteCopy {
         tracing::trace!(to = %self.addr.pid(), ?sent, "shared data sent");
     }
 
-    fn store(&self, digests: Bytes, timeout: Duration) -> BoxFuture<'static, bool> {
+    fn store(&self, digests: Vec<u64>, timeout: Duration) -> BoxFuture<'static, bool> {
         let addr = self.addr.clone();
         let request = Store { from: self.me, digests };
         Box::pin(async move {
@@ -131,11 +188,17 @@ impl Peer for RemoteCopy {
             answer == Ok(true)
         })
     }
+
+    fn fetch(&self, shard: ShardId, seen: &CausalContext, after: Option<Dot>) -> BoxFuture<'static, Option<Chunk>> {
+        let addr = self.addr.clone();
+        let request = Fetch { shard, seen: codec::encode(STORE_VERSION, seen).into(), after };
+        Box::pin(async move { codec::decode(STORE_VERSION, &addr.call(request).await.ok()??).ok() })
+    }
 }
 
 #[cfg(test)]
 mod tests {
-    use tiebeam_wire::{Incarnation, NodeId, codec};
+    use tiebeam_wire::{Incarnation, NodeId};
 
     use super::*;
 
@@ -143,7 +206,9 @@ mod tests {
     fn messages_are_golden() {
         let from = ReplicaId::new(NodeId(3), Incarnation(2));
         let bytes = Bytes::from_static(b"ab");
-        assert_eq!(hex::encode(codec::encode(1, &Store { from, digests: bytes.clone() })), "010302026162");
+        assert_eq!(hex::encode(codec::encode(1, &Store { from, digests: vec![7, 8] })), "010302020708");
+        let fetch = Fetch { shard: ShardId(9), seen: bytes.clone(), after: Some(Dot::new(from, 4)) };
+        assert_eq!(hex::encode(codec::encode(1, &fetch)), "010902616201030204");
         assert_eq!(hex::encode(codec::encode(1, &Frame { from, bytes })), "010302026162");
     }
 }

@@ -1,11 +1,12 @@
 //! Waits until a majority of the voting cores has stored this node's copy.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
-use tiebeam_wire::ClusterVersion;
+use tiebeam_wire::{ClusterVersion, NodeId};
 use tokio::sync::Mutex;
 
 use crate::error::SharedDataError;
@@ -25,7 +26,7 @@ pub(crate) struct Flusher {
 impl Flusher {
     pub(crate) async fn flush(&self, replica: &Replica, storage: Option<&Storage>) -> Result<(), SharedDataError> {
         let wanted = replica.revision();
-        let needed = replica.cluster.voters().majority();
+        let mut needed = replica.cluster.voters().majority();
         let mut stored = 0;
 
         let flush = async {
@@ -36,7 +37,10 @@ impl Flusher {
             replica.cluster.known_version().await.require(ClusterVersion::V5, "storing shared data")?;
 
             let revision = replica.revision();
-            let mut answers = ask_voters(replica, storage, revision);
+            // An edge that has just started may have learned of the voters only during these waits.
+            let voters = replica.cluster.voters();
+            needed = voters.majority();
+            let mut answers = ask_voters(replica, storage, &voters.nodes, revision);
             while stored < needed {
                 let Some(has_stored) = answers.next().await else { return Ok(false) };
                 stored += usize::from(has_stored);
@@ -57,18 +61,18 @@ impl Flusher {
 fn ask_voters<'a>(
     replica: &Replica,
     storage: Option<&'a Storage>,
+    voters: &BTreeSet<NodeId>,
     revision: u64,
 ) -> FuturesUnordered<BoxFuture<'a, bool>> {
-    let voters = replica.cluster.voters();
-    let digests = replica.digests();
+    let digests = replica.push_now();
     let answers = FuturesUnordered::new();
 
     for (id, peer) in replica.peers() {
-        if voters.nodes.contains(&id.node) {
+        if voters.contains(&id.node) {
             answers.push(peer.store(digests.clone(), FLUSH_TIMEOUT));
         }
     }
-    if let Some(storage) = storage.filter(|_| voters.nodes.contains(&replica.me.node)) {
+    if let Some(storage) = storage.filter(|_| voters.contains(&replica.me.node)) {
         answers.push(storage.wait_until_stored(revision).map(|()| true).boxed());
     }
     answers

@@ -92,6 +92,12 @@ pub fn merge(data: &SharedData, id: ShardId, piece: &[u8]) -> Result<(), PieceEr
     pieces::merge(&data.copy.replica, id, piece)
 }
 
+/// Returns the number of entries in the shard that has the most.
+#[must_use]
+pub fn fullest_shard_entries(data: &SharedData) -> usize {
+    all_shards().map(|id| data.copy.replica.read_shard(id, Shard::value_count)).max().unwrap_or(0)
+}
+
 /// Returns the number of entries in all shards.
 #[must_use]
 pub fn entry_count(data: &SharedData) -> usize {

@@ -32,8 +32,10 @@ pub mod host;
 mod pieces;
 mod replica;
 mod shared_data;
+mod size;
 mod storage;
+mod writers;
 
 pub use self::collections::{SharedCounter, SharedMap, SharedSet};
-pub use self::error::{SHARED_ENTRIES_MAX, SHARED_ENTRY_BYTES_MAX, SharedDataError};
+pub use self::error::{SHARED_BYTES_MAX, SHARED_ENTRIES_MAX, SHARED_ENTRY_BYTES_MAX, SharedDataError};
 pub use self::shared_data::{SharedData, SharedDataChanges};

@@ -5,15 +5,17 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use tiebeam_cluster::Cluster;
 use tiebeam_crdt::replicator::{Config, Event, Output, ShardId, UpdateError, stored};
-use tiebeam_crdt::{Hlc, ReplicaId, Replicator, Timestamped, WriteError};
+use tiebeam_crdt::{CausalContext, Dot, Hlc, ReplicaId, Replicator, StaleChunkError, Timestamped, WriteError};
 use tiebeam_world::lock;
 use tokio::sync::{Notify, watch};
 
 use crate::count::Writer;
-use crate::entry::{EntryValue, Key, Shard, shard_of};
-use crate::error::{SHARED_ENTRIES_MAX, SHARED_ENTRY_BYTES_MAX, SharedDataError};
+use crate::entry::{Chunk, EntryValue, Key, Shard, shard_of};
+use crate::error::{SHARED_BYTES_MAX, SHARED_ENTRIES_MAX, SHARED_ENTRY_BYTES_MAX, SharedDataError};
+use crate::size::ShardSize;
 
 /// How far the timestamps of other nodes may be ahead of this node's clock.
 const DRIFT_MAX: Duration = Duration::from_secs(1);
@@ -24,7 +26,10 @@ pub(crate) trait Peer: Send + Sync {
     fn send(&self, bytes: Bytes);
 
     /// Asks the peer to fetch and store everything that `digests` cover. Yields whether it has.
-    fn store(&self, digests: Bytes, timeout: Duration) -> futures::future::BoxFuture<'static, bool>;
+    fn store(&self, digests: Vec<u64>, timeout: Duration) -> BoxFuture<'static, bool>;
+
+    /// Asks the peer for the next part of a shard that a copy with the context `seen` lacks.
+    fn fetch(&self, shard: ShardId, seen: &CausalContext, after: Option<Dot>) -> BoxFuture<'static, Option<Chunk>>;
 }
 
 pub(crate) struct Replica {
@@ -45,6 +50,7 @@ struct State {
     peers: BTreeMap<ReplicaId, Arc<dyn Peer>>,
     /// The sum of the digests at the current revision.
     digest: u64,
+    sizes: BTreeMap<ShardId, ShardSize>,
 }
 
 impl Replica {
@@ -60,7 +66,13 @@ impl Replica {
         Self {
             me,
             cluster: cluster.clone(),
-            state: Mutex::new(State { replicator, clock: Hlc::new(DRIFT_MAX), peers: BTreeMap::new(), digest }),
+            state: Mutex::new(State {
+                replicator,
+                clock: Hlc::new(DRIFT_MAX),
+                peers: BTreeMap::new(),
+                digest,
+                sizes: BTreeMap::new(),
+            }),
             wake: Notify::new(),
             revision: watch::Sender::new(0),
             peer_changes: watch::Sender::new(()),
@@ -133,20 +145,34 @@ impl Replica {
         self.peer_changes.subscribe()
     }
 
-    /// Returns whether everything has arrived that `peer` had when the two met, or when it last asked for a comparison.
+    /// Returns whether everything has arrived that `peer` had when the two met.
     pub(crate) fn has_synced_from(&self, peer: ReplicaId) -> bool {
         self.lock().replicator.has_synced_from(peer)
     }
 
-    /// Sends the waiting changes, and returns digests for [`Replica::compare`] on another node.
-    pub(crate) fn digests(&self) -> Bytes {
-        self.with_state(|state| stored::digest_message(&mut state.replicator))
+    /// Sends the waiting changes, and returns the digest of each shard.
+    pub(crate) fn push_now(&self) -> Vec<u64> {
+        self.with_state(|state| {
+            stored::push_now(&mut state.replicator);
+            stored::digests(&state.replicator).to_vec()
+        })
     }
 
-    /// Begins to fetch what a peer had when it computed `digests`.
-    pub(crate) fn compare(&self, from: ReplicaId, digests: Bytes) {
-        stored::resync(&mut self.lock().replicator, from);
-        self.handle(Event::Received { from, bytes: digests });
+    pub(crate) fn merge_chunk(&self, id: ShardId, chunk: &Chunk) -> Result<(), StaleChunkError> {
+        self.with_state(|state| stored::merge_chunk(&mut state.replicator, id, chunk))
+    }
+
+    /// Refuses an addition to the shard of `collection` if that holds too many bytes.
+    pub(crate) fn make_room(&self, collection: &str, bytes: usize) -> Result<(), SharedDataError> {
+        let id = shard_of(collection);
+        let mut state = self.lock();
+        let State { replicator, sizes, .. } = &mut *state;
+        let shard = replicator.shard(id).expect("all ids of shards come from the same configuration");
+
+        if sizes.entry(id).or_default().admit(shard, bytes, SHARED_BYTES_MAX) {
+            return Ok(());
+        }
+        Err(SharedDataError::NoRoom { collection: collection.to_owned(), limit: SHARED_BYTES_MAX })
     }
 
     pub(crate) fn handle(&self, event: Event) {

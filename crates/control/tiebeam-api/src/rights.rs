@@ -11,10 +11,6 @@ use crate::operation::choices;
 /// The prefix of the keys that hold users, ACLs and quotas.
 pub const RIGHTS_PREFIX: &str = "tiebeam/rights/";
 
-/// The key whose value signs the tokens for durable actors.
-#[doc(hidden)]
-pub const ACTOR_TOKEN_KEY: &str = "tiebeam/rights/keys/actor-tokens";
-
 /// The name that stands for every user, every client, or every resource of a type.
 pub const WILDCARD: &str = "*";
 

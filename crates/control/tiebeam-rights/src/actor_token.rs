@@ -10,6 +10,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::scram::random_bytes;
 
+/// The key whose value signs the tokens for durable actors.
+pub const ACTOR_TOKEN_KEY: &str = "tiebeam/rights/keys/actor-tokens";
+
 const PREFIX: &str = "tba_";
 
 /// What the bearer of a token may do: follow one actor, and call some of its methods.

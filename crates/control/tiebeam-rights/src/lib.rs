@@ -32,7 +32,7 @@ pub use tiebeam_api::rights::{
 
 pub use self::acl::{check as check_acl, check_call as check_call_acl, covers as acl_covers};
 #[doc(hidden)]
-pub use self::actor_token::{ActorGrant, ActorTokenError};
+pub use self::actor_token::{ACTOR_TOKEN_KEY, ActorGrant, ActorTokenError};
 pub use self::audit::{AuditSink, RecentAudit};
 pub use self::error::{RightsError, check_name};
 pub use self::permissions::{Baseline, Permissions, Principal};

@@ -14,12 +14,11 @@ use std::sync::Arc;
 
 use serde::de::DeserializeOwned;
 use tiebeam_api::rights::{
-    ACTOR_TOKEN_KEY, Acl, Action, CallAcl, Callee, Effect, Pattern, Quota, QuotaSubject, RIGHTS_PREFIX, ResourceType,
-    UserRole, WILDCARD,
+    Acl, Action, CallAcl, Callee, Effect, Pattern, Quota, QuotaSubject, RIGHTS_PREFIX, ResourceType, UserRole, WILDCARD,
 };
 use tiebeam_kv_client::{Page, Revision};
 
-use crate::actor_token::SigningKey;
+use crate::actor_token::{ACTOR_TOKEN_KEY, SigningKey};
 use crate::permissions::{Permissions, Principal};
 use crate::user::{User, token_hash};
 

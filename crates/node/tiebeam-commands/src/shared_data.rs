@@ -4,6 +4,7 @@ use std::io::Write;
 use std::process::ExitCode;
 
 use anyhow::Result;
+use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
 use tiebeam_api::Data;
 use tiebeam_api::operations::{
@@ -58,12 +59,14 @@ enum CounterCommand {
     #[command(after_help = "Example: tiebeam shared-data counter get views")]
     Get {
         /// The name of the counter.
+        #[arg(value_parser = NonEmptyStringValueParser::new())]
         name: String,
     },
     /// Add to a counter, and print its value.
     #[command(after_help = "Example: tiebeam shared-data counter add views 10")]
     Add {
         /// The name of the counter.
+        #[arg(value_parser = NonEmptyStringValueParser::new())]
         name: String,
         /// The number to add, which may be negative.
         #[arg(allow_negative_numbers = true, default_value_t = 1)]
@@ -73,6 +76,7 @@ enum CounterCommand {
     #[command(after_help = "Example: tiebeam shared-data counter delete views")]
     Delete {
         /// The name of the counter.
+        #[arg(value_parser = NonEmptyStringValueParser::new())]
         name: String,
     },
 }
@@ -83,28 +87,34 @@ enum SetCommand {
     #[command(after_help = "Example: tiebeam shared-data set list visitors")]
     List {
         /// The name of the set.
+        #[arg(value_parser = NonEmptyStringValueParser::new())]
         name: String,
     },
     /// Add an element to a set.
     #[command(after_help = "Example: tiebeam shared-data set insert visitors ada")]
     Insert {
         /// The name of the set.
+        #[arg(value_parser = NonEmptyStringValueParser::new())]
         name: String,
         /// The element to add.
+        #[arg(value_parser = NonEmptyStringValueParser::new())]
         element: String,
     },
     /// Remove an element from a set.
     #[command(after_help = "Example: tiebeam shared-data set remove visitors ada")]
     Remove {
         /// The name of the set.
+        #[arg(value_parser = NonEmptyStringValueParser::new())]
         name: String,
         /// The element to remove.
+        #[arg(value_parser = NonEmptyStringValueParser::new())]
         element: String,
     },
     /// Remove all elements of a set.
     #[command(after_help = "Example: tiebeam shared-data set clear visitors")]
     Clear {
         /// The name of the set.
+        #[arg(value_parser = NonEmptyStringValueParser::new())]
         name: String,
     },
 }
@@ -115,22 +125,27 @@ enum MapCommand {
     #[command(after_help = "Example: tiebeam shared-data map list seats")]
     List {
         /// The name of the map.
+        #[arg(value_parser = NonEmptyStringValueParser::new())]
         name: String,
     },
     /// Print the value of a key, byte for byte.
     #[command(after_help = "Example: tiebeam shared-data map get seats ada")]
     Get {
         /// The name of the map.
+        #[arg(value_parser = NonEmptyStringValueParser::new())]
         name: String,
         /// The key to read.
+        #[arg(value_parser = NonEmptyStringValueParser::new())]
         key: String,
     },
     /// Set a key of a map.
     #[command(after_help = "Example: tiebeam shared-data map put seats ada 12A")]
     Put {
         /// The name of the map.
+        #[arg(value_parser = NonEmptyStringValueParser::new())]
         name: String,
         /// The key to set.
+        #[arg(value_parser = NonEmptyStringValueParser::new())]
         key: String,
         /// The value; - reads it from standard input.
         #[arg(allow_negative_numbers = true)]
@@ -140,14 +155,17 @@ enum MapCommand {
     #[command(after_help = "Example: tiebeam shared-data map remove seats ada")]
     Remove {
         /// The name of the map.
+        #[arg(value_parser = NonEmptyStringValueParser::new())]
         name: String,
         /// The key to remove.
+        #[arg(value_parser = NonEmptyStringValueParser::new())]
         key: String,
     },
     /// Remove all keys of a map.
     #[command(after_help = "Example: tiebeam shared-data map clear seats")]
     Clear {
         /// The name of the map.
+        #[arg(value_parser = NonEmptyStringValueParser::new())]
         name: String,
     },
 }

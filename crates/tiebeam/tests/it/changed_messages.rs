@@ -154,3 +154,46 @@ async fn message_that_lacks_a_required_field_is_refused_and_listed_with_its_type
     };
     WAIT.until("the problem is listed", is_listed).await;
 }
+
+/// Nodes in one process know each other's types. Here the new node is a process of its own, so shapes must travel.
+#[tokio::test(flavor = "multi_thread")]
+async fn programs_in_two_processes_learn_each_others_types() {
+    const OLD: Function<old::Line, old::Line> = Function::checked("echo");
+    const NEW: Function<new::Line, new::Line> = Function::checked("echo");
+    const JOIN: &str = "CHANGED_MESSAGES_JOIN";
+    let timeout = Duration::from_secs(30);
+
+    if let Some(dir) = std::env::var_os(JOIN) {
+        let node = Node::builder().join(dir).start().await.unwrap();
+        let cluster = node.handle().cluster();
+        let mut reader = cluster.pubsub().topic::<new::Line>("up").stream(9).unwrap();
+        assert_eq!(reader.next().await, Some(with_defaults()));
+
+        let rooms = cluster.groups().group::<new::Room>("rooms");
+        WAIT.until_true("the room is known", || !rooms.members().is_empty()).await;
+        let room = rooms.members().remove(0);
+        for _ in 0..3 {
+            assert_eq!(room.call(new::RoomEcho(new_line(), Some(true))).await, Ok(with_defaults()));
+            assert_eq!(cluster.rpc().call(room.pid().node, &NEW, &new_line(), timeout).await.unwrap(), with_defaults());
+        }
+        rooms.broadcast(new::RoomSay(new_line()));
+        return std::future::pending().await;
+    }
+
+    let dir = tempfile::tempdir().unwrap();
+    let node = Node::builder().dir(dir.path()).start().await.unwrap();
+    let cluster = node.handle().cluster();
+    let (sender, mut heard) = mpsc::unbounded_channel();
+    let room = node.handle().system().spawn::<old::Room>(sender).await.unwrap();
+    cluster.groups().group::<old::Room>("rooms").join(&room).unwrap();
+    cluster.rpc().offer(&OLD, |_, line| async { line });
+
+    let mut command = tokio::process::Command::new(std::env::current_exe().unwrap());
+    command.args(["changed_messages::programs_in_two_processes", "--nocapture"]).env(JOIN, dir.path());
+    let mut second = command.kill_on_drop(true).spawn().unwrap();
+    WAIT.until_true("it subscribes", || cluster.pubsub().topic("up").publish(&old_line()).nodes == 1).await;
+    tokio::select! {
+        line = heard.recv() => assert_eq!(line, Some(old_line())),
+        status = second.wait() => panic!("the new program has ended: {status:?}"),
+    }
+}

@@ -46,7 +46,9 @@ pub trait Durable: Default + Serialize + DeserializeOwned + 'static {
     fn handle(&mut self, tx: &mut Tx<Self>, method: &str, arguments: &str) -> Result<String, Rejection>;
 }
 
-type Migrate<A> = fn(u32, serde_json::Value) -> Result<A, String>;
+/// Makes the state from that of an earlier version.
+#[doc(hidden)]
+pub type Migrate<A> = fn(u32, serde_json::Value) -> Result<A, String>;
 
 /// The event of an actor that has neither `emits` nor a method with `#[fold]`. No value of this type exists.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]

@@ -33,7 +33,10 @@ impl Outcome {
                     has_changed = true;
                 }
                 Step::Read(Reply::Value(value)) => bytes += json(value)?,
-                Step::Notified { reply, notices } => bytes += json(reply)? + check_notices(notices, &job.actor)?,
+                Step::Notified { reply, notices } => {
+                    let effects = Effects { notices: notices.clone(), ..Effects::default() };
+                    bytes += json(reply)? + effects.check(&job.actor)?;
+                }
                 Step::Rejected(Reply::Value(_)) => return Err("it rejects a call with a value".to_owned()),
                 Step::Read(reply) | Step::Rejected(reply) => {
                     let (Reply::Value(text) | Reply::Refused(text) | Reply::Failed(text)) = reply;
@@ -118,23 +121,13 @@ impl Effects {
             check_length("the key of a row", key, KEY_BYTES_MAX)?;
             bytes += actor.effect_bytes(&[key], value.as_deref().map_or(Ok(0), json)?);
         }
-        for event in &self.events {
-            bytes += actor.effect_bytes(&[], json(event)?);
+        for value in self.events.iter().chain(&self.notices) {
+            bytes += actor.effect_bytes(&[], json(value)?);
         }
-        bytes += check_notices(&self.notices, actor)?;
 
         require(bytes <= EFFECTS_BYTES_MAX, "its effects exceed their limit")?;
         Ok(bytes)
     }
-}
-
-/// Returns how much the notices count.
-fn check_notices(notices: &[String], actor: &ActorId) -> Result<usize, String> {
-    let mut bytes = 0;
-    for notice in notices {
-        bytes += actor.effect_bytes(&[], json(notice)?);
-    }
-    require(bytes <= EFFECTS_BYTES_MAX, "its notices exceed their limit").map(|()| bytes)
 }
 
 /// Checks a value, and returns its length.

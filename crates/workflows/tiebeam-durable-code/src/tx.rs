@@ -243,17 +243,14 @@ impl<A: Durable> Tx<A> {
     /// there is one, gets it when this method has returned.
     pub fn emit(&mut self, event: A::Event) {
         let (event, _) = valid(json::encode_checked("the event", &event));
-        self.inner.count(&[], event.len());
-        self.inner.effects.events.push(event);
+        emit_json(self, event);
     }
 
     /// Sends `notice` as JSON to those who follow this actor at the moment, unless this method fails. It isn't stored.
     ///
     /// A method that takes `&self` and `&Tx<Self>` can notify without writing to any disk.
     pub fn notify<T: Serialize + ?Sized>(&self, notice: &T) {
-        let notice = valid(json::encode("the notice", notice));
-        self.inner.count(&[], notice.len());
-        self.inner.notices.borrow_mut().push(notice);
+        notify_json(self, valid(json::encode("the notice", notice)));
     }
 
     /// Deletes this actor when the method has returned, with its state, rows, events and timers. Its messages, records
@@ -264,6 +261,20 @@ impl<A: Durable> Tx<A> {
     pub const fn delete(&mut self) {
         self.inner.effects.deletes = true;
     }
+}
+
+/// As [`Tx::emit`], for an event that is JSON already. Its numbers stay as they are written.
+#[doc(hidden)]
+pub fn emit_json<A>(tx: &mut Tx<A>, event: String) {
+    tx.inner.count(&[], event.len());
+    tx.inner.effects.events.push(event);
+}
+
+/// As [`Tx::notify`], for a notice that is JSON already.
+#[doc(hidden)]
+pub fn notify_json<A>(tx: &Tx<A>, notice: String) {
+    tx.inner.count(&[], notice.len());
+    tx.inner.notices.borrow_mut().push(notice);
 }
 
 impl Transaction {

@@ -11,6 +11,7 @@
 use std::time::Duration;
 
 use axum::extract::{Query, Request};
+use axum::response::sse::Event;
 use axum::response::{IntoResponse as _, Response};
 use futures::future::BoxFuture;
 use futures::{StreamExt as _, stream};
@@ -33,6 +34,9 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How long a node that has just started waits for the key of the tokens.
 const POLICY_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// How long a browser waits before it tries again to follow.
+const RECONNECT_PAUSE: Duration = Duration::from_secs(1);
 
 /// The longest idempotency key, which leaves room for the caller.
 const IDEMPOTENCY_KEY_BYTES_MAX: usize = 256;
@@ -66,6 +70,7 @@ impl ActorIngress {
         Box::pin(async move {
             let mut answer = match *request.method() {
                 Method::OPTIONS => preflight(),
+                Method::GET => self.serve(&path, request).await.unwrap_or_else(refusal_of_stream),
                 _ => self.serve(&path, request).await.unwrap_or_else(refusal),
             };
             answer.headers_mut().insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, HeaderValue::from_static("*"));
@@ -187,6 +192,16 @@ fn refusal(problem: Problem) -> Response {
         answer.headers_mut().insert(header::WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
     }
     answer
+}
+
+/// `EventSource` gives up at any status but 200, and reconnects after a stream that ends.
+fn refusal_of_stream(problem: Problem) -> Response {
+    if problem.status() != StatusCode::SERVICE_UNAVAILABLE {
+        return refusal(problem);
+    }
+    tracing::debug!(?problem, "actor can't be followed at the moment");
+    let event = Event::default().event("unavailable").data("null").retry(RECONNECT_PAUSE);
+    event_stream::answer(stream::iter([Ok(event)]))
 }
 
 fn preflight() -> Response {

@@ -110,6 +110,8 @@ impl Subsystem for DurableHost {
     }
 
     fn measure(&self, scrape: &mut Scrape) {
+        let followers = tiebeam_durable::follower_count(&self.client) as u64;
+        scrape.gauge("tiebeam_durable_followers", "Followers of durable actors and workflows on this node.", followers);
         if let Some((_, engines)) = &self.core {
             engines.measure(scrape);
         }
@@ -117,10 +119,12 @@ impl Subsystem for DurableHost {
 
     fn operations(&self) -> Operations {
         let cluster = self.context.cluster.clone();
-        operations::operations(&self.client, &self.workflows, &self.rights).with_openapi(move |description| {
-            let methods = tiebeam_durable::http_methods(&cluster);
-            Box::pin(async move { openapi::add_methods(description, &methods.await) })
-        })
+        operations::operations(&self.client, &self.workflows, &self.rights, &self.context.cluster).with_openapi(
+            move |description| {
+                let methods = tiebeam_durable::http_methods(&cluster);
+                Box::pin(async move { openapi::add_methods(description, &methods.await) })
+            },
+        )
     }
 
     #[cfg(feature = "dashboard")]

@@ -15,7 +15,8 @@ use tiebeam_api::operations::{
     RetryDurableDeadLetter, RevokeActorTokens,
 };
 use tiebeam_api::rights::{Action, Callee, IssuedToken, ResourceType};
-use tiebeam_durable::{DurableActors, follow_workflow};
+use tiebeam_cluster::Cluster;
+use tiebeam_durable::{DurableActors, follow_workflow, is_exposed};
 use tiebeam_rights::{Rights, actor_tokens};
 use tiebeam_workflow::Workflows;
 
@@ -31,7 +32,15 @@ const TIMEOUT_MS: u64 = 10_000;
 /// The longest timeout that the request for a call may name.
 const TIMEOUT_MS_MAX: u64 = 60_000;
 
-pub(crate) fn operations(actors: &DurableActors, workflows: &Workflows, rights: &Rights) -> Operations {
+/// Only a warning, because the nodes with the code may be restarting.
+const NO_CODE: &str = "no node has the code of this kind at the moment; hint: tiebeam durable list";
+
+pub(crate) fn operations(
+    actors: &DurableActors,
+    workflows: &Workflows,
+    rights: &Rights,
+    cluster: &Cluster,
+) -> Operations {
     Operations::default()
         .with_state(actors, overview)
         .with_state(actors, list)
@@ -41,9 +50,9 @@ pub(crate) fn operations(actors: &DurableActors, workflows: &Workflows, rights: 
         .with_state(actors, dead_letters)
         .with_state(actors, retry)
         .with_state(actors, discard)
-        .with_state(actors, follow)
+        .with_state(&(actors.clone(), cluster.clone()), follow)
         .with_state(&(actors.clone(), workflows.clone()), follow_instance)
-        .with_state(rights, issue_token)
+        .with_state(&(rights.clone(), cluster.clone()), issue_token)
         .with_state(rights, revoke_tokens)
         .allow_by_acls(&[CallDurableActor::DECLARATION, IssueActorToken::DECLARATION], &[need(&[None], "call")])
         .allow_by_acls(&[GetDurableActor::DECLARATION], &[need(&[Some(Action::Read)], "read")])
@@ -84,8 +93,15 @@ async fn call(actors: DurableActors, from: Call, request: CallDurableActor) -> R
     call.text().await.map_err(|error| call_problem(&kind, &key, &method, error))
 }
 
-async fn follow(actors: DurableActors, call: Call, request: FollowDurableActor) -> Result<Response, Problem> {
+async fn follow(
+    (actors, cluster): (DurableActors, Cluster),
+    call: Call,
+    request: FollowDurableActor,
+) -> Result<Response, Problem> {
     let FollowDurableActor { kind, key, after, last, .. } = request;
+    if is_exposed(&cluster, &kind).is_none() {
+        call.warn(NO_CODE);
+    }
     let start = Start::read(call.last_event_id(), after.as_deref(), last)?;
     Ok(event_stream::answer(events(actors.follow(&kind, &key), start).await?.map(Ok)))
 }
@@ -100,8 +116,18 @@ async fn follow_instance(
     Ok(event_stream::answer(events(follow_workflow::<Value>(&actors, &workflows, id), start).await?.map(Ok)))
 }
 
-async fn issue_token(rights: Rights, _: Call, request: IssueActorToken) -> Result<IssuedToken, Problem> {
+async fn issue_token(
+    (rights, cluster): (Rights, Cluster),
+    call: Call,
+    request: IssueActorToken,
+) -> Result<IssuedToken, Problem> {
     let IssueActorToken { kind, key, caller, methods, valid_ms, presence, .. } = request;
+    match is_exposed(&cluster, &kind) {
+        None => call.warn(NO_CODE),
+        Some(false) => call.warn("this kind isn't exposed, so the ingress refuses the token"),
+        Some(true) => {}
+    }
+
     let methods = methods.unwrap_or_default();
     let methods = methods.split(',').map(str::trim).filter(|method| !method.is_empty());
 

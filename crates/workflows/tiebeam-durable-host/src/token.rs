@@ -8,7 +8,12 @@ use tiebeam_durable::{ActorId, Durable, DurableError};
 use tiebeam_rights::{ActorGrant, Rights, RightsError, actor_tokens};
 
 const VALID_DEFAULT: Duration = Duration::from_secs(60 * 60);
+
+/// The longest time for which a token may be made.
 const VALID_MAX: Duration = Duration::from_secs(24 * 60 * 60);
+
+/// The longest name of a topic of presence.
+const PRESENCE_TOPIC_BYTES_MAX: usize = 255;
 
 /// The most methods of a token, which must fit into a URL.
 const METHODS_MAX: usize = 32;
@@ -58,21 +63,33 @@ impl ActorToken {
         self
     }
 
-    fn check(&self) -> Result<(), String> {
-        let ActorGrant { kind, key, caller, methods, .. } = &self.grant;
-        ActorId::new(kind, key).check()?;
-        check_length("the caller", caller, NAME_BYTES_MAX)?;
+    fn check(&self) -> Result<(), DurableError> {
+        let ActorGrant { kind, key, caller, methods, presence, .. } = &self.grant;
+        let check = |what, text: &str, bytes_max| check_length(what, text, bytes_max).map_err(DurableError::Invalid);
+        let refuse = |reason| Err(DurableError::Invalid(reason));
+
+        ActorId::new(kind, key).check().map_err(DurableError::Invalid)?;
+        check("the caller", caller, NAME_BYTES_MAX)?;
+        if matches!(key.as_str(), "." | "..") {
+            return refuse(format!("the key is {key:?}, which browsers remove from a URL"));
+        }
+        if *presence {
+            check("with presence, KIND/KEY", &format!("{kind}/{key}"), PRESENCE_TOPIC_BYTES_MAX)?;
+        }
         if self.valid_for.is_zero() || self.valid_for > VALID_MAX {
-            return Err(format!("the token would last {:?}, expected more than 0 and at most a day", self.valid_for));
+            return refuse(format!(
+                "the token would last {:?}, expected more than 0 and at most a day",
+                self.valid_for
+            ));
         }
 
         if methods.len() > METHODS_MAX {
-            return Err(format!("the token names {} methods, more than the limit of {METHODS_MAX}", methods.len()));
+            return refuse(format!("the token names {} methods, more than the limit of {METHODS_MAX}", methods.len()));
         }
         for method in methods {
-            check_length("the name of a method", method, NAME_BYTES_MAX)?;
+            check("the name of a method", method, NAME_BYTES_MAX)?;
             if let Some(offered) = self.offered.as_ref().filter(|offered| !offered.contains(&method.as_str())) {
-                return Err(format!("{kind} has no method {method:?} with #[call(http)], only {offered:?}"));
+                return refuse(format!("{kind} has no method {method:?} with #[call(http)], only {offered:?}"));
             }
         }
         Ok(())
@@ -85,7 +102,7 @@ impl IntoFuture for ActorToken {
 
     fn into_future(mut self) -> Self::IntoFuture {
         Box::pin(async move {
-            self.check().map_err(DurableError::Invalid)?;
+            self.check()?;
             self.grant.expires_ms = actor_tokens::now_ms(&self.rights).saturating_add(millis(self.valid_for));
 
             actor_tokens::issue(&self.rights, &self.grant).await.map_err(|error| match error {

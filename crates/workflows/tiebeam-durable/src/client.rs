@@ -150,6 +150,13 @@ impl DurableActors {
     }
 }
 
+/// Returns how many followers `client` has.
+#[doc(hidden)]
+#[must_use]
+pub fn follower_count(client: &DurableActors) -> usize {
+    client.0.followers.iter().map(|followers| followers.count()).sum()
+}
+
 impl Transport {
     async fn send(&self, partition: usize, command: Bytes, timeout: Duration) -> Result<Answer, TransportError> {
         match self {

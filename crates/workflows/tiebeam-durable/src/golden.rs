@@ -192,5 +192,15 @@ fn formats_of_followers_and_tokens_match_golden_bytes() {
         json!([Change::Head(position), Change::Event { previous: position, event }, Change::Notice("n".into())])
             .to_string(),
     ];
-    expect![[r#""#]].assert_eq(&lines.join("\n"));
+    expect![[r#"
+        6 5 0 4 kind 3 key 1 1 51 2
+        6 5 1
+        6 5 2 2 3 1 4 kind 3 key 0
+        6 5 3 2 3 4
+        1 4 1 r 0 0 0 0 0 0 0 0 1 1 n
+        1 5 1 r 1 1 n
+        1 3 1 c
+        {"events":[{"at_ms":4,"json":"e","position":"3"}],"has_more":false,"is_reset":true,"start":"3"}
+        [{"Head":"3"},{"Event":{"event":{"at_ms":4,"json":"e","position":"3"},"previous":"3"}},{"Notice":"n"}]"#]]
+    .assert_eq(&lines.join("\n"));
 }

@@ -60,6 +60,8 @@ pub use client::call::{Actors, Call, JsonCall};
 pub use client::follow::{Follow, Follower, Update};
 #[doc(hidden)]
 pub use client::follow::{TextFollower, follow_text, follow_workflow};
+#[doc(hidden)]
+pub use client::follower_count;
 pub use effects::{ActorId, Effects, Message, Publication, Timer, WorkflowSignal, WorkflowStart};
 pub use engine::Engines;
 pub use error::DurableError;

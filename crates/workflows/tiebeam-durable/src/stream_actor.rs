@@ -3,19 +3,19 @@
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::actor::{Durable, Method, reply};
+use crate::actor::{Durable, Method, Migrate, reply};
 use crate::effects::ActorId;
 use crate::json::{ArgumentReader, Rejection};
 use crate::runner::DurableCode;
-use crate::tx::{Envelope, Tx};
+use crate::tx::{Envelope, Tx, emit_json, notify_json};
 
 /// No kind of a user has a dot.
 pub(crate) const STREAM_KIND: &str = "tiebeam.workflow";
 pub(crate) static STREAM_CODE: DurableCode = DurableCode::of::<WorkflowStream>();
 
-/// Takes `step` and `event`.
+/// Takes `step`, and `event` as a string with JSON.
 pub(crate) const EMIT: &str = "emit";
-/// Takes `notices`.
+/// Takes `notices`, a list of such strings.
 pub(crate) const NOTIFY: &str = "notify";
 
 /// It has one row for each step that has emitted, so that a step which runs again adds nothing, however late.
@@ -40,7 +40,7 @@ impl Durable for WorkflowStream {
         &[Method { name: EMIT, is_read: false, http: None }, Method { name: NOTIFY, is_read: true, http: None }];
     const EVENTS_TOPIC: Option<&'static str> = None;
     const FOLD: Option<fn(&mut Self, Value)> = None;
-    const MIGRATE: Option<fn(u32, Value) -> Result<Self, String>> = None;
+    const MIGRATE: Option<Migrate<Self>> = None;
 
     type Event = Value;
     type Ref = ();
@@ -48,8 +48,8 @@ impl Durable for WorkflowStream {
 
     fn handle(&mut self, tx: &mut Tx<Self>, method: &str, arguments: &str) -> Result<String, Rejection> {
         if method == NOTIFY {
-            for notice in ArgumentReader::new(arguments, &["notices"])?.get::<Vec<Value>>("notices")? {
-                tx.notify(&notice);
+            for notice in ArgumentReader::new(arguments, &["notices"])?.get::<Vec<String>>("notices")? {
+                notify_json(tx, notice);
             }
             return reply(());
         }
@@ -58,7 +58,7 @@ impl Durable for WorkflowStream {
         let step: String = arguments.get("step")?;
         if tx.row::<bool>(&step).is_none() {
             tx.put_row(step, &true);
-            tx.emit(arguments.get::<Option<Value>>("event")?.unwrap_or_default());
+            emit_json(tx, arguments.get("event")?);
         }
         reply(())
     }

@@ -93,6 +93,10 @@ impl Subscriptions {
         Subscription { all: Arc::clone(self), actor, id, inbox }
     }
 
+    pub(crate) fn count(&self) -> usize {
+        lock(&self.state).actors.values().map(|followers| followers.inboxes.len()).sum()
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         lock(&self.state).actors.is_empty()
     }

@@ -3,11 +3,13 @@
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
+use serde_json::json;
 use tiebeam_topics::item::ItemId;
 use tiebeam_workflow::{StepError, StreamId, StreamSink, Workflows};
 
 use crate::client::DurableActors;
 use crate::error::DurableError;
+use crate::json::canonical;
 use crate::limits::{CALL_TIMEOUT, PAGE_MAX};
 use crate::stream_actor::{EMIT, NOTIFY, STREAM_KIND, instance_of, stream_of};
 
@@ -58,12 +60,13 @@ impl Streams {
 
 impl StreamSink for Streams {
     fn emit(&self, stream: &StreamId, step_key: &str, event: &str) -> BoxFuture<'static, Result<(), StepError>> {
-        // The key of a step may be longer than that of a row.
-        let step = u128::from_be_bytes(ItemId::derive("stream", &[step_key.as_bytes()]).to_bytes());
-        self.call(stream, EMIT, &format!(r#"{{"step":"{step:032x}","event":{event}}}"#))
+        // A revived instance takes steps with former keys again, and may emit something else in them.
+        let id = ItemId::derive("stream", &[step_key.as_bytes(), canonical(event).as_bytes()]);
+        let step = format!("{:032x}", u128::from_be_bytes(id.to_bytes()));
+        self.call(stream, EMIT, &json!({ "step": step, "event": event }).to_string())
     }
 
     fn notify(&self, stream: &StreamId, notices: &[String]) -> BoxFuture<'static, Result<(), StepError>> {
-        self.call(stream, NOTIFY, &format!(r#"{{"notices":[{}]}}"#, notices.join(",")))
+        self.call(stream, NOTIFY, &json!({ "notices": notices }).to_string())
     }
 }

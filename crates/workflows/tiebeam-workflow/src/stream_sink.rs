@@ -10,10 +10,11 @@ use crate::retry::StepError;
 /// The most notices that wait to be sent. Further ones are dropped.
 const WAITING_MAX: usize = 16_384;
 
-/// The size of a notice's JSON above which it is dropped, and from which on a batch takes no further one.
+/// The size of a notice's JSON above which it is dropped.
 const NOTICE_BYTES_MAX: usize = 64 * 1024;
 
-/// The most notices of a batch.
+/// The size and the number of notices from which on a batch takes no further one.
+const BATCH_BYTES: usize = 32 * 1024;
 const BATCH_MAX: usize = 1_024;
 
 /// Names the stream of an instance.
@@ -94,7 +95,7 @@ async fn send(sink: Arc<dyn StreamSink>, stream: StreamId, mut queued: mpsc::Rec
                 Some(Queued::Barrier(barrier)) => break Some(barrier),
                 None => break None,
             }
-            let has_room = bytes < NOTICE_BYTES_MAX && notices.len() < BATCH_MAX;
+            let has_room = bytes < BATCH_BYTES && notices.len() < BATCH_MAX;
             next = if has_room { queued.try_recv().ok() } else { None };
         };
 

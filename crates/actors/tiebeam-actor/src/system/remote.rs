@@ -18,6 +18,7 @@ use tiebeam_world::{lock, read_lock, write_lock};
 use tokio::sync::oneshot;
 
 use super::System;
+use crate::mismatches::Mismatches;
 use crate::process::{Delivered, InboundMessage, MailboxLimit, Rejected, RemoteCaller};
 use crate::remote::TracedMessage;
 use crate::remote::runtime_calls::SPAWN_TAG;
@@ -95,6 +96,16 @@ struct ArrivedMessage {
 }
 
 impl System {
+    pub(crate) fn describe_for(&self, to: &[NodeId], message: &mut Bytes) {
+        if let Some(router) = read_lock(&self.inner.router).as_ref() {
+            router.describe_for(to, message);
+        }
+    }
+
+    pub(crate) fn mismatches(&self) -> &Mismatches {
+        &self.inner.mismatches
+    }
+
     /// Installs the router that sends signals to other nodes. Without a router, sending fails with [`NoConnection`].
     #[doc(hidden)]
     pub fn install_router(&self, router: Arc<dyn Router>) {

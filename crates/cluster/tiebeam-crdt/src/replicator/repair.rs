@@ -189,9 +189,6 @@ where
             if differing.get(&shard).is_some_and(is_resolved) {
                 differing.remove(&shard);
                 self.report_if_synced(id);
-            } else if differing.contains_key(&shard) && id != from && !self.has_synced_from(id) {
-                // The request that has just ended took the place of one to this peer, whom somebody may wait for.
-                self.queue_request(shard, id);
             }
         }
     }

@@ -1,13 +1,11 @@
-//! The functions with which a replica stores its shards, and lets others wait until it has their changes.
+//! The functions with which a replica loads stored shards, and fetches the data of a peer without waiting for a round.
 
-use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use tiebeam_wire::codec;
 
-use super::message::{MESSAGE_VERSION, Message, ShardId};
-use super::{Peer, Replicator};
-use crate::{DotStore, ReplicaId, Value};
+use super::Replicator;
+use super::message::ShardId;
+use crate::{DotStore, StaleChunkError, StateChunk, Value};
 
 /// Returns the digest of each shard. A shard has changed if its digest has.
 #[must_use]
@@ -24,21 +22,31 @@ where
     replicator.merge_remote(shard, stored, |store, visible| store.merge_reporting_visible(stored, visible));
 }
 
-/// Sends the waiting changes, and returns a message with the digests that include them.
-pub fn digest_message<K, V>(replicator: &mut Replicator<K, V>) -> Bytes
+/// Merges a chunk that a peer has made for the context of this shard.
+///
+/// # Errors
+/// [`StaleChunkError`] if it was made for another context.
+pub fn merge_chunk<K, V>(
+    replicator: &mut Replicator<K, V>,
+    shard: ShardId,
+    chunk: &StateChunk<K, V>,
+) -> Result<(), StaleChunkError>
+where
+    K: Ord + Clone + Serialize + DeserializeOwned,
+    V: Value + Serialize + DeserializeOwned,
+{
+    let mut merged = Ok(());
+    replicator.merge_remote(shard, &chunk.delta, |store, visible| {
+        store.merge_chunk(chunk, visible).inspect_err(|error| merged = Err(*error)).unwrap_or_default()
+    });
+    merged
+}
+
+/// Sends the changes that wait for their batch.
+pub fn push_now<K, V>(replicator: &mut Replicator<K, V>)
 where
     K: Ord + Clone + Serialize + DeserializeOwned,
     V: Value + Serialize + DeserializeOwned,
 {
     replicator.flush();
-    codec::encode(MESSAGE_VERSION, &Message::<K, V>::Digest(replicator.digests.clone())).into()
-}
-
-/// Makes [`Replicator::has_synced_from`] false until everything has arrived that `peer` has at its next digests.
-pub fn resync<K, V>(replicator: &mut Replicator<K, V>, peer: ReplicaId) {
-    if let Some(state) = replicator.peers.get_mut(&peer) {
-        *state = Peer::default();
-    }
-    // A response that is under way may be older than those digests.
-    replicator.requests.retain(|_, request| request.peer != peer);
 }

@@ -53,6 +53,11 @@ async fn list(context: &Context, address: &Address) -> Result<View, PageError> {
             label { "Name begins with" input type="search" name="prefix" value=(prefix); }
             button { "Show" }
         }
+        form.filter action=(DETAIL) {
+            input type="hidden" name="kind" value=(kind);
+            label { "Name of a new " (kind) input name="name" required; }
+            button { "Open" }
+        }
     };
     let content = html! {
         @if collections.is_empty() {
@@ -79,12 +84,12 @@ async fn detail(context: &Context, address: &Address) -> Result<View, PageError>
         SharedKind::Set => {
             let elements = context.ask(ListSharedElements::new(name).after(after).limit(ROWS)).await?;
             let rows: Vec<_> = elements.into_iter().map(|element| (element, None)).collect();
-            entries(context, address, &detail_link(kind, name), &rows)
+            entries(context, address, &rows)
         }
         SharedKind::Map => {
             let found = context.ask(ListSharedEntries::new(name).after(after).limit(ROWS)).await?;
             let rows: Vec<_> = found.into_iter().map(|entry| (entry.key, Some(entry.value))).collect();
-            entries(context, address, &detail_link(kind, name), &rows)
+            entries(context, address, &rows)
         }
         _ => {
             let counter = context.ask(GetSharedCounter::new(name)).await?;
@@ -111,11 +116,11 @@ fn forms(context: &Context, kind: SharedKind, name: &str) -> Markup {
 }
 
 /// Renders the elements of a set, or the keys and values of a map.
-fn entries(context: &Context, address: &Address, target: &str, rows: &[(String, Option<Data>)]) -> Markup {
+fn entries(context: &Context, address: &Address, rows: &[(String, Option<Data>)]) -> Markup {
     let remove = |key: &str| {
-        let form = html! { input type="hidden" name="key" value=(key); button.danger { "Remove this entry" } };
-        let mut actions = Actions::new(context, target);
-        actions.offer::<RemoveSharedEntry>("remove", "Remove", form);
+        // The address keeps the key as it is. A field would lose its outer blanks, and change its line breaks.
+        let mut actions = Actions::new(context, address.with(&[("entry", key)]));
+        actions.offer::<RemoveSharedEntry>("remove", "Remove", html! { button.danger { "Remove this entry" } });
         actions.render()
     };
 
@@ -153,8 +158,8 @@ async fn change(context: &Context, address: &Address, fields: &Fields) -> Result
             let value = fields.get("value").as_bytes().to_vec();
             context.ask(PutSharedEntry::new(name, fields.require("key")?, value)).await?
         }
-        ("remove", SharedKind::Set) => context.ask(RemoveSharedElement::new(name, fields.require("key")?)).await?,
-        ("remove", SharedKind::Map) => context.ask(RemoveSharedEntry::new(name, fields.require("key")?)).await?,
+        ("remove", SharedKind::Set) => context.ask(RemoveSharedElement::new(name, address.require("entry")?)).await?,
+        ("remove", SharedKind::Map) => context.ask(RemoveSharedEntry::new(name, address.require("entry")?)).await?,
         ("delete", SharedKind::Counter) => context.ask(DeleteSharedCounter::new(name)).await?,
         ("delete", SharedKind::Set) => context.ask(ClearSharedSet::new(name)).await?,
         ("delete", SharedKind::Map) => context.ask(ClearSharedMap::new(name)).await?,

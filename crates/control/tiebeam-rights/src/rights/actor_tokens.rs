@@ -2,11 +2,10 @@
 
 use std::time::Duration;
 
-use tiebeam_api::rights::ACTOR_TOKEN_KEY;
 use tiebeam_wire::ClusterVersion;
 
 use super::Rights;
-use crate::actor_token::{ActorGrant, ActorTokenError, SigningKey, Unverified};
+use crate::actor_token::{ACTOR_TOKEN_KEY, ActorGrant, ActorTokenError, SigningKey, Unverified};
 use crate::error::RightsError;
 use crate::policy::Policy;
 

@@ -11,6 +11,7 @@ use axum::body::Body;
 use axum::extract::Request;
 use axum::response::{IntoResponse as _, Redirect, Response};
 use bytes::Bytes;
+use futures::StreamExt as _;
 use futures::future::BoxFuture;
 use http::{HeaderValue, Method, StatusCode, Uri, Version, header};
 use hyper::body::{Body as HttpBody, Frame, Incoming, SizeHint};
@@ -129,18 +130,22 @@ impl Session {
     }
 
     async fn answer_for_actor(&self, handler: &ActorHandler, path: String, request: Request) -> Answer {
-        let Some(mut call) = self.state.connections.begin_call(&self.state.actor_calls) else {
-            return overloaded(self.state.config.connections_max);
+        let method = request.method().clone();
+        let share = if method == Method::GET { &self.state.actor_streams } else { &self.state.actor_calls };
+        let Some(mut call) = self.state.connections.begin_call(share) else {
+            let mut answer = overloaded(self.state.config.connections_max);
+            answer.headers_mut().insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, HeaderValue::from_static("*"));
+            return answer;
         };
 
-        let method = request.method().clone();
         let mut answer = handler(path, request).await.map(AnswerBody::new);
         if is_subscription(&method, answer.headers()) {
             call.set_endless();
             // A follower resumes at another node without a loss, so a stop needn't wait for it.
             let mut phase = self.state.phase.subscribe();
             let closed = async move { drop(phase.wait_for(|phase| *phase == Phase::Closed).await.map(drop)) };
-            answer.body_mut().revoked = Some(Box::pin(closed));
+            answer = answer
+                .map(|events| AnswerBody::new(Body::from_stream(events.body.into_data_stream().take_until(closed))));
         }
         answer.body_mut().call = Some(call);
         answer

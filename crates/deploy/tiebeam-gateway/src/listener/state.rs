@@ -69,8 +69,9 @@ pub(super) struct State {
     pub(super) failed_handshakes: AtomicU64,
     pub(super) unrouted: AtomicU64,
     pub(super) actors: OnceLock<ActorHandler>,
-    /// The running requests for actors. Together they have the share of one service.
+    /// The running calls and streams of actors. Each have the share of one service, so that followers leave room for calls.
     pub(super) actor_calls: Arc<AtomicUsize>,
+    pub(super) actor_streams: Arc<AtomicUsize>,
 }
 
 impl State {
@@ -97,6 +98,7 @@ impl State {
             unrouted: AtomicU64::new(0),
             actors: OnceLock::new(),
             actor_calls: Arc::default(),
+            actor_streams: Arc::default(),
         }
     }
 

@@ -69,8 +69,11 @@ const WRAPPERS: [(&str, &str); 6] = [
 ];
 /// Crates that may use a wrapped library all the same: the clients of other systems and the listener for Kafka's
 /// clients are configured with types of rustls, and some subsystems add routes to the admin server.
-const WRAPPER_EXCEPTIONS: [(&str, &str); 12] = [
+const WRAPPER_EXCEPTIONS: [(&str, &str); 14] = [
+    // Only in its example of a chat.
+    ("axum", "tiebeam"),
     ("axum", "tiebeam-dashboard"),
+    ("axum", "tiebeam-durable-host"),
     ("axum", "tiebeam-gateway"),
     ("axum", "tiebeam-model-host"),
     ("axum", "tiebeam-schema-registry"),

@@ -90,6 +90,7 @@ impl Outline {
                 self.text.push('?');
                 Part::Hidden
             }
+
             Kind::Newtype => Part::Wrapper(self.visit_child(0).part),
             Kind::Option => Part::Option(self.visit_children("option", 1, &[])[0].part),
             Kind::Seq => Part::Seq(self.visit_children("seq", 1, &[])[0].part),
@@ -101,6 +102,7 @@ impl Outline {
                 let items = self.visit_children("tuple", count.min(PARTS_MAX), &[]);
                 Part::Tuple(items.into_iter().map(|item| item.part).collect())
             }
+
             Kind::Struct(names) => {
                 let mut fields = members(names, self.visit_children("struct", names.len(), names));
                 for (index, field) in fields.iter_mut().enumerate() {

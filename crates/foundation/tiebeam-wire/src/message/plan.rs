@@ -90,14 +90,11 @@ impl<'a> Plan<'a> {
             return None;
         }
 
-        let mut planner = Planner {
-            sender,
-            receiver,
-            steps: Vec::new(),
-            planned: BTreeMap::new(),
-            dropped_fields: Vec::new(),
-            depth: 0,
-        };
+        if is_ambiguous(sender, sent_parts, read_parts.len()) || is_ambiguous(receiver, read_parts, sent_parts.len()) {
+            return None;
+        }
+
+        let mut planner = Planner::new(sender, receiver);
         let mut arguments = Vec::new();
         for (index, part) in sent_parts.iter().copied().enumerate() {
             arguments.push(match read_parts.get(index) {
@@ -121,6 +118,14 @@ impl Arguments {
     }
 }
 
+/// Returns whether an argument after the first `common` ones could as well be the last of those. Arguments have no names,
+/// so a new one that was put before it would get its value.
+fn is_ambiguous(shape: &Shape, arguments: &[PartId], common: usize) -> bool {
+    let Some(last) = common.checked_sub(1).and_then(|index| arguments.get(index)) else { return false };
+    let reads_as = |one, other| Planner::new(shape, shape).step(one, Side::Receiver, other).is_some();
+    arguments.iter().skip(common).any(|further| reads_as(*last, *further) || reads_as(*further, *last))
+}
+
 /// Returns the ways in which a type can be taken for a list of arguments.
 fn argument_lists(shape: &Shape) -> Vec<(Arguments, Vec<PartId>)> {
     let whole = (Arguments::One, vec![Shape::ROOT]);
@@ -132,6 +137,10 @@ fn argument_lists(shape: &Shape) -> Vec<(Arguments, Vec<PartId>)> {
 }
 
 impl<'a> Planner<'a> {
+    const fn new(sender: &'a Shape, receiver: &'a Shape) -> Self {
+        Self { sender, receiver, steps: Vec::new(), planned: BTreeMap::new(), dropped_fields: Vec::new(), depth: 0 }
+    }
+
     /// Plans how the sender's part `sent` becomes the part `read` of `side`.
     fn step(&mut self, sent: PartId, side: Side, read: PartId) -> Option<StepId> {
         if let Some(id) = self.planned.get(&(sent, side, read)) {

@@ -67,7 +67,7 @@ fn message_with_its_shape_matches_golden_bytes() {
     let fields = b"\x01\x04from\x02\x01\x01\x04text\x03\x01\x01\x06copies\x04\x00";
     let expected = [&[1, 7, 7, 2, 1, 5, 8, 3][..], fields, &[0, 15, 0, 15, 0, 4, 5, 6, 0, 1, 0]].concat();
     assert_eq!(shape.unwrap(), expected);
-    assert_eq!(bytes[..5], [3, 47, 0, 0, 0]);
+    assert_eq!(bytes[..5], [3, 45, 0, 0, 0]);
     assert_eq!(content(message), b"\x01\x03ada\x02hi\x02\x01\x01");
 }
 
@@ -119,6 +119,10 @@ fn optional_arguments_can_be_added_at_the_end() {
 
     assert_refused_both_ways(&line(), &(line(), 7_u8));
     assert_refused_both_ways(&(1_u8, 2_u16), &(1_u8, Some(7_u8), 2_u16));
+
+    // The new argument may be the first of the two.
+    assert_refused_both_ways(&(1_u8, Some(5_u32)), &(1_u8, Some(0_u32), Some(5_u32)));
+    assert_eq!(send::<_, (Option<u32>, Option<bool>)>(&Some(5_u32)).unwrap(), (Some(5), None));
 }
 
 #[test]
@@ -175,7 +179,7 @@ fn field_can_be_added_to_a_type_that_contains_itself() {
 }
 
 #[test]
-fn field_can_be_added_within_tagged_enums_and_flattened_structs() {
+fn field_can_be_added_within_tagged_enums_but_is_not_dropped_beside_flatten() {
     types! {
         #[serde(tag = "type")] enum Internal<T> { Post(T) }
         #[serde(tag = "type", content = "content")] enum Adjacent<T> { Post(T) }
@@ -185,7 +189,11 @@ fn field_can_be_added_within_tagged_enums_and_flattened_structs() {
     assert_eq!(send::<_, Internal<Line>>(&Internal::Post(red.clone())).unwrap(), Internal::Post(line()));
     assert_eq!(send::<_, Internal<Coloured>>(&Internal::Post(line())).unwrap(), Internal::Post(coloured(None)));
     assert_eq!(send::<_, Adjacent<Line>>(&Adjacent::Post(red.clone())).unwrap(), Adjacent::Post(line()));
-    assert_eq!(send::<_, Flat<Line>>(&Flat { id: 1, line: red }).unwrap(), Flat { id: 1, line: line() });
+
+    // What is flattened may be an untagged enum, and the field may tell its variants apart.
+    assert_eq!(send::<_, Flat<Coloured>>(&Flat { id: 1, line: line() }).unwrap(), Flat { id: 1, line: coloured(None) });
+    let error = send::<_, Flat<Line>>(&Flat { id: 1, line: red }).unwrap_err();
+    assert_eq!(error.to_string(), "value doesn't fit the type: field `colour` would be lost");
 }
 
 #[test]

@@ -12,6 +12,7 @@ use futures::future::BoxFuture;
 use tiebeam_actor::ChildSpec;
 use tiebeam_admin::Operations;
 use tiebeam_api::problems::{Area, ClusterProblem, ProblemType};
+use tiebeam_metrics::Scrape;
 use tiebeam_shared_data::host::{self, Loader};
 use tiebeam_subsystem::{Branch, Check, Subsystem, Tree, Unready};
 use tiebeam_wire::ClusterVersion;
@@ -80,6 +81,13 @@ impl Subsystem for SharedDataHost {
         let files = self.files.clone();
         let find = move || ready(Ok(files.as_ref().map(|files| problems(&handle, files)).unwrap_or_default()));
         vec![Check::of_node("shared data", &[NOT_STORED, DAMAGED], find)]
+    }
+
+    fn measure(&self, scrape: &mut Scrape) {
+        if let Some(data) = self.handle.shared_data.get() {
+            let help = "Entries in the fullest shard of this node's shared data, whose limit is 100,000.";
+            scrape.gauge("tiebeam_shared_data_shard_entries", help, host::fullest_shard_entries(data) as u64);
+        }
     }
 
     fn operations(&self) -> Operations {

@@ -51,8 +51,13 @@ async fn answer(wf: Wf) -> Result<(), WorkflowError> {
     wf.emit("answered").await
 }
 
+#[workflow]
+async fn large(wf: Wf) -> Result<(), WorkflowError> {
+    wf.emit(&u128::MAX).await
+}
+
 async fn kit() -> DurableTestKit {
-    DurableTestKit::start(&[Board::APP], |_| Registry::new().with(ANSWER)).await
+    DurableTestKit::start(&[Board::APP], |_| Registry::new().with(ANSWER).with(LARGE)).await
 }
 
 /// Returns the next updates in short.
@@ -76,7 +81,7 @@ fn numbers(range: std::ops::Range<u64>) -> Vec<String> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn follower_begins_where_it_is_told_and_hears_nothing_of_a_failed_method() {
+async fn follower_begins_at_its_position_and_hears_nothing_of_a_failed_method() {
     let kit = kit().await;
     let boards = kit.durable::<Board>();
     let board = boards.get("a");
@@ -148,6 +153,10 @@ async fn workflow_emits_once_despite_a_restart_and_its_stream_ends_with_it() {
     let mut late = kit.follow_workflow::<String>("w").after(0).await.unwrap();
     assert_eq!(next(&mut late, 3).await, ["asked", "answered", "end"]);
     assert_eq!(kit.durable_actors().overview().await.unwrap().kinds, []);
+
+    kit.workflows().start(&LARGE, "large", &()).await.unwrap();
+    let mut exact = kit.follow_workflow::<u128>("large").after(0).await.unwrap();
+    assert_eq!(next(&mut exact, 1).await, [u128::MAX.to_string()]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

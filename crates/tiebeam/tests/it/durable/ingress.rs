@@ -52,9 +52,10 @@ impl Site {
 impl Events {
     async fn open(address: SocketAddr, target: &str, headers: &str) -> Self {
         let mut stream = TcpStream::connect(address).await.unwrap();
-        // HTTP/1.0 has no chunks.
         stream
-            .write_all(format!("GET {target} HTTP/1.0\r\nHost: {address}\r\n{headers}\r\n").as_bytes())
+            .write_all(
+                format!("GET {target} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n{headers}\r\n").as_bytes(),
+            )
             .await
             .unwrap();
         let mut lines = BufReader::new(stream).lines();
@@ -108,9 +109,11 @@ async fn token_gives_its_actor_and_methods_and_nothing_else() {
     assert_eq!(site.ask("POST board/b/write", &other_room, "", WRITE).await.0, 401);
     assert_eq!(site.ask("GET board/a", "", "", "").await.0, 401);
 
-    let bearer = format!("Authorization: Bearer {token}\r\n");
+    // Without the second header, the node trusts a request from its own machine.
+    let bearer = format!("Authorization: Bearer {token}\r\nX-Forwarded-For: 192.0.2.1\r\n");
     for request in ["POST /api/durable/board/a/write", "GET /api/durable-events/board/a", "GET /api/kv"] {
-        assert_eq!(http_status(&http_request_async(site.node.http(), request, &bearer, WRITE).await), 401, "{request}");
+        let answer = http_request_async(site.node.http(), request, &bearer, WRITE).await;
+        assert!(matches!(http_status(&answer), 401 | 403), "{request}: {answer}");
     }
 
     let unexposed = site.node.handle().actor_token::<Account>("a", "ann").methods(["credit"]).await.unwrap();
@@ -119,10 +122,27 @@ async fn token_gives_its_actor_and_methods_and_nothing_else() {
     for refused in [
         site.token("a", "ann").methods(["erase"]),
         site.token("a", ""),
+        site.token("..", "ann"),
         site.token("a", "ann").valid_for(Duration::MAX),
     ] {
         assert!(matches!(refused.await, Err(DurableError::Invalid(_))));
     }
+    assert!(matches!(site.token(&"k".repeat(300), "ann").with_presence().await, Err(DurableError::Invalid(_))));
+    site.node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn stream_of_an_actor_without_code_ends_so_that_a_browser_reconnects() {
+    let site = Site::start().await;
+    let issued =
+        http_request_async(site.node.http(), "POST /api/durable-tokens/gone/a?caller=ann&methods=m", "", "").await;
+    let issued: serde_json::Value = serde_json::from_str(http_body(&issued)).unwrap();
+    let token = issued["token"].as_str().unwrap();
+
+    assert_eq!(site.ask("POST gone/a/m", token, "", "").await.0, 503);
+    let mut events = Events::open(site.ingress, &format!("/.tiebeam/actors/gone/a?token={token}"), "").await;
+    events.expect(&["unavailable null"]).await;
+    assert_eq!(events.next().await, None);
     site.node.stop().await;
 }
 

@@ -22,10 +22,10 @@ impl Wf {
     /// # Errors
     /// [`WorkflowError::Step`] if the event has more than about 256 KiB, or below cluster version 5.
     pub async fn emit<T: Serialize + Sync + ?Sized>(&self, event: &T) -> Result<(), WorkflowError> {
-        self.emit_json(serde_json::to_string(event).map_err(|error| error.to_string())).await
+        self.emit_json(serde_json::to_string(event)).await
     }
 
-    async fn emit_json(&self, event: Result<String, String>) -> Result<(), WorkflowError> {
+    async fn emit_json(&self, event: serde_json::Result<String>) -> Result<(), WorkflowError> {
         let event = self.or_halt(event.map_err(|why| format!("event can't be written: {why}"))).await;
         let run = &self.run;
         let event = &event;

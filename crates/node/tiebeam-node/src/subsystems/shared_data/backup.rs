@@ -39,8 +39,15 @@ impl SharedDataBackup {
         Ok(())
     }
 
-    async fn restore_shards(&self, from: &dyn BackupReader) -> Result<(), BackupError> {
+    async fn restore_shards(&self, from: &dyn BackupReader, restore: &Restore) -> Result<(), BackupError> {
         let data = self.data().await?;
+        if !restore.resumed && host::entry_count(&data) > 0 {
+            from.warn(
+                "the cluster has shared data already: its counters add to the restored ones, and its values win"
+                    .to_owned(),
+            );
+        }
+
         for id in all_shards() {
             for piece in from.list(&format!("{:02}/", id.0)) {
                 host::merge(&data, id, &from.get(&piece.name).await?).map_err(|error| {
@@ -70,13 +77,17 @@ impl BackupSource for SharedDataBackup {
     }
 
     fn check_restore<'a>(&'a self, _: &'a dyn BackupReader, _: &'a Restore) -> BoxFuture<'a, Result<(), BackupError>> {
-        // Merging overwrites nothing, so the cluster may have shared data already.
+        // The data is merged as after a split, so the cluster may have some already.
         let checked = self.0.cluster().version().require(ClusterVersion::V5, "restoring shared data");
         std::future::ready(checked.map_err(|error| BackupError::Refused(error.to_string()))).boxed()
     }
 
-    fn restore<'a>(&'a self, from: &'a dyn BackupReader, _: &'a Restore) -> BoxFuture<'a, Result<(), BackupError>> {
+    fn restore<'a>(
+        &'a self,
+        from: &'a dyn BackupReader,
+        restore: &'a Restore,
+    ) -> BoxFuture<'a, Result<(), BackupError>> {
         from.report("shared data".to_owned());
-        self.restore_shards(from).boxed()
+        self.restore_shards(from, restore).boxed()
     }
 }

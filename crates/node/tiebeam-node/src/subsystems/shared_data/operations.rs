@@ -16,8 +16,9 @@ use tiebeam_shared_data::{SharedData, SharedDataError};
 
 use crate::handle::Handle;
 
-/// The usual and the largest number of items of a page.
 const PAGE_DEFAULT: u32 = 100;
+
+/// The largest page that a request may ask for.
 const PAGE_MAX: u32 = 1000;
 
 pub(super) fn all(handle: &Handle) -> Operations {
@@ -44,9 +45,7 @@ pub(super) fn all(handle: &Handle) -> Operations {
 
 fn change_operations(handle: &Handle) -> Operations {
     Operations::default()
-        .with_state(handle, |node, _, AddToSharedCounter { name, by, .. }| {
-            change(node, move |data| data.counter(name).add(by.unwrap_or(1)).map(Some))
-        })
+        .with_state(handle, add)
         .with_state(handle, |node, _, DeleteSharedCounter { name, .. }| {
             change(node, |data| data.counter(name).delete().map(|()| None))
         })
@@ -126,6 +125,15 @@ async fn get_entry(node: Handle, _: Call, request: GetSharedEntry) -> Result<Sha
         Some(value) => Ok(SharedEntry::new(key, Data::from(&*value))),
         None => Err(Problem::not_found(format!("map {name:?} has no key {key:?}"))),
     }
+}
+
+async fn add(node: Handle, call: Call, request: AddToSharedCounter) -> Result<SharedChange, Problem> {
+    if call.idempotency_key()?.is_some() {
+        return Err(Problem::invalid(
+            "a counter can't recognise a repeated addition; hint: use a set, or a durable actor",
+        ));
+    }
+    change(node, |data| data.counter(request.name).add(request.by.unwrap_or(1)).map(Some)).await
 }
 
 /// Applies a change, which returns the new value of a counter, and waits for the cores.
