@@ -76,8 +76,9 @@ fn look(replica: &Replica, known: &mut Writers) -> Option<Round> {
         Some(_) => Status::Down,
         None => Status::Unlisted,
     };
-    let are_all_up = known.observe(tiebeam_world::now(), &writers, status);
-    Some(Round { ended: known.ended().clone(), are_all_up })
+    let are_writers_up = known.observe(tiebeam_world::now(), &writers, status);
+    let are_members_up = members.iter().all(|member| member.live || cluster.has_left(member.node, member.incarnation));
+    Some(Round { ended: known.ended().clone(), are_all_up: are_writers_up && are_members_up })
 }
 
 /// Folds the parts of the `ended` replicas, and forgets the deletions that are older than `memory`. Returns whether

@@ -8,8 +8,8 @@
 //!
 //! **Folding** keeps a counter small, although each start of a node is a new replica: one core moves the parts of
 //! ended replicas into a single entry. That entry remembers the latest parts that it took. So a last write of such a
-//! replica that arrives late, through a node that was cut off, adds only the difference. Its key has the time at which it
-//! began, so that a restored backup brings its own entry instead of overwriting that of the new cluster.
+//! replica that arrives late, through a node that was cut off, adds only the difference. Its key follows from its first
+//! part, so that a restored backup brings its own entry instead of overwriting that of the new cluster.
 
 use std::collections::BTreeMap;
 
@@ -128,7 +128,8 @@ impl<'a> Count<'a> {
         let Some(first) = ended.first() else { return Ok(Shard::new()) };
 
         let empty = Part { amount: Amount::default(), generation: self.parts[first].generation };
-        let new_owner = ReplicaId::new(MARKER.node, Incarnation(writer.timestamp.wall_ms.max(1)));
+        let new_owner =
+            ReplicaId::new(MARKER.node, Incarnation((first.node.0.rotate_left(32) ^ first.incarnation.0).max(1)));
         let owner = self.recent.keys().next().copied().unwrap_or(new_owner);
         let Part { mut amount, mut generation } = self.parts.get(&owner).copied().unwrap_or(empty);
         let mut recent = self.recent.get(&owner).copied().unwrap_or_default().to_vec();
@@ -265,10 +266,24 @@ mod tests {
     }
 
     #[test]
+    fn two_cores_that_fold_the_same_part_count_it_once() {
+        let mut cores = [Copy::new(1, 1), Copy::new(3, 1)];
+        let mut edge = Copy::new(2, 1);
+        edge.add(7);
+        for core in &mut cores {
+            core.shard.merge(&edge.shard);
+            core.writer.timestamp.wall_ms = core.writer.replica.node.0;
+            core.fold_node(2);
+        }
+        let [former, next] = &mut cores;
+        former.meet(next);
+        assert_eq!(former.value(), 7);
+    }
+
+    #[test]
     fn restored_sum_is_added_to_that_of_the_new_cluster() {
         let mut clusters = [(1, 1_000_000), (2, 5)].map(|(start, sum)| {
             let mut core = Copy::new(1, start);
-            core.writer.timestamp.wall_ms = 1000 * start;
             let mut edge = Copy::new(2, start);
             edge.add(sum);
             core.meet(&mut edge);

@@ -9,7 +9,6 @@ use tiebeam_workflow::{StepError, StreamId, StreamSink, Workflows};
 
 use crate::client::DurableActors;
 use crate::error::DurableError;
-use crate::json::canonical;
 use crate::limits::{CALL_TIMEOUT, PAGE_MAX};
 use crate::stream_actor::{EMIT, NOTIFY, STREAM_KIND, instance_of, stream_of};
 
@@ -60,8 +59,8 @@ impl Streams {
 
 impl StreamSink for Streams {
     fn emit(&self, stream: &StreamId, step_key: &str, event: &str) -> BoxFuture<'static, Result<(), StepError>> {
-        // A revived instance takes steps with former keys again, and may emit something else in them.
-        let id = ItemId::derive("stream", &[step_key.as_bytes(), canonical(event).as_bytes()]);
+        // The key of a step may be longer than that of a row.
+        let id = ItemId::derive("stream", &[step_key.as_bytes()]);
         let step = format!("{:032x}", u128::from_be_bytes(id.to_bytes()));
         self.call(stream, EMIT, &json!({ "step": step, "event": event }).to_string())
     }

@@ -133,7 +133,8 @@ impl Session {
         let method = request.method().clone();
         let share = if method == Method::GET { &self.state.actor_streams } else { &self.state.actor_calls };
         let Some(mut call) = self.state.connections.begin_call(share) else {
-            let mut answer = overloaded(self.state.config.connections_max);
+            let mut answer =
+                if method == Method::GET { stream_later() } else { overloaded(self.state.config.connections_max) };
             answer.headers_mut().insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, HeaderValue::from_static("*"));
             return answer;
         };
@@ -232,7 +233,7 @@ impl Session {
 
 /// Clients that get this answer and try again must not hold the connections that are left.
 fn is_overloaded(answer: &Answer) -> bool {
-    answer.status() == StatusCode::SERVICE_UNAVAILABLE
+    matches!(answer.status(), StatusCode::SERVICE_UNAVAILABLE | StatusCode::OK)
         && answer.headers().get(ERROR_HEADER).is_some_and(|kind| kind == "overloaded")
 }
 
@@ -285,6 +286,12 @@ pub(super) fn overloaded(max: usize) -> Answer {
     let reason = format!("none of the {max} connections of this node is free for the request; hint: try again later");
     let headers = [(ERROR_HEADER, "overloaded")];
     (headers, [(header::RETRY_AFTER, "1")], Problem::unavailable(reason)).into_response().map(AnswerBody::new)
+}
+
+/// Makes `EventSource` try again in a second. After any status but 200, it would give up.
+fn stream_later() -> Answer {
+    let headers = [(ERROR_HEADER, "overloaded"), ("content-type", "text/event-stream")];
+    (headers, "event: unavailable\ndata: null\nretry: 1000\n\n").into_response().map(AnswerBody::new)
 }
 
 fn refusal(problem: Problem) -> Answer {

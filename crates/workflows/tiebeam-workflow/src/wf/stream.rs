@@ -20,7 +20,7 @@ impl Wf {
     /// as a step named `emit`, and is kept as long as the instance.
     ///
     /// # Errors
-    /// [`WorkflowError::Step`] if the event has more than about 256 KiB, or below cluster version 5.
+    /// [`WorkflowError::Step`] if the event is too large (up to 100 KiB always fit), or below cluster version 5.
     pub async fn emit<T: Serialize + Sync + ?Sized>(&self, event: &T) -> Result<(), WorkflowError> {
         self.emit_json(serde_json::to_string(event)).await
     }
@@ -32,7 +32,9 @@ impl Wf {
 
         // The stream is part of the cluster, so waiting for it is better than failing.
         let step = self.new_step(EMIT_STEP).retry(Retry::attempts(u32::MAX));
-        step.run(|call| async move { writer(run)?.emit(&call.key, event).await }).await
+        // A revived instance takes steps with former keys again, and may emit something else in them.
+        step.run(|call| async move { writer(run)?.emit(&format!("{}/{}", run.retried_ms, call.key), event).await })
+            .await
     }
 
     /// Sends `notice` as JSON to those who follow this instance at the moment, such as the next token of a model's answer.
