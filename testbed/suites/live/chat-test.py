@@ -16,12 +16,13 @@ from pathlib import Path
 from typing import Any
 
 from chat_clients import Client, balance
+from selenium import webdriver
+
 from harness.command import Command
 from harness.core_nodes import CoreNodes, core_nodes
 from harness.network import partition
 from harness.ports import free_ports
 from harness.waiting import until
-from selenium import webdriver
 
 EDGES = (4, 5, 6)
 ROOMS = ("lobby", "games", "help", "news")
@@ -56,7 +57,14 @@ def start_edge(nodes: CoreNodes, edge: int, program: str) -> None:
 @contextlib.contextmanager
 def browser() -> Iterator[Any]:
     options = webdriver.ChromeOptions()
-    for argument in ["--headless=new", "--no-sandbox", "--disable-gpu", "--disable-dev-shm-usage", "--no-proxy-server", "--disable-background-networking"]:
+    for argument in [
+        "--headless=new",
+        "--no-sandbox",
+        "--disable-gpu",
+        "--disable-dev-shm-usage",
+        "--no-proxy-server",
+        "--disable-background-networking",
+    ]:
         options.add_argument(argument)
     driver = webdriver.Chrome(service=webdriver.chrome.service.Service("/usr/bin/chromedriver"), options=options)
     try:
