@@ -26,6 +26,8 @@
 //! | `/durable-actor` | GET | One durable actor. |
 //! | `/keys` | GET | The keys below `prefix`. |
 //! | `/key` | GET, POST | One key: `name`. |
+//! | `/shared-data` | GET | The counters, sets or maps: `kind`, `prefix`. |
+//! | `/shared-collection` | GET, POST | One counter, set or map: `kind`, `name`. |
 //! | `/settings` | GET | Settings. |
 //! | `/setting` | GET, POST | The versions of a setting: `path`, `node`. |
 //! | `/topics` | GET | Topics. |

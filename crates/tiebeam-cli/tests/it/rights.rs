@@ -173,8 +173,8 @@ fn acls_limit_a_user_to_some_shared_data() {
         ("GET /api/shared-data/maps/shop.seats/row/1", "", true),
         ("PUT /api/shared-data/sets/other/ann", "", false),
     ]);
-    let repeatable =
-        http_request(cluster.core().http, "POST /api/shared-data/counters/shop.views", "Idempotency-Key: a\r\n", "");
+    let headers = format!("Authorization: Bearer {}\r\nIdempotency-Key: a\r\n", cluster.token);
+    let repeatable = http_request(cluster.core().http, "POST /api/shared-data/counters/shop.seats", &headers, "");
     assert!(repeatable.contains("can't recognise a repeated addition"), "{repeatable}");
     let listed = cluster.ask("GET /api/shared-data?kind=counter", "").1;
     assert_eq!(listed, r#"[{"kind":"counter","name":"shop.views","count":5}]"#);

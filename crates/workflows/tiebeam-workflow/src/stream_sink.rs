@@ -13,8 +13,10 @@ const WAITING_MAX: usize = 16_384;
 /// The size of a notice's JSON above which it is dropped.
 const NOTICE_BYTES_MAX: usize = 64 * 1024;
 
-/// The size and the number of notices from which on a batch takes no further one.
+/// The size from which on a batch takes no further notice.
 const BATCH_BYTES: usize = 32 * 1024;
+
+/// The most notices of a batch.
 const BATCH_MAX: usize = 1_024;
 
 /// Names the stream of an instance.

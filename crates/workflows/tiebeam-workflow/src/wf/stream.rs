@@ -32,7 +32,7 @@ impl Wf {
 
         // The stream is part of the cluster, so waiting for it is better than failing.
         let step = self.new_step(EMIT_STEP).retry(Retry::attempts(u32::MAX));
-        // A revived instance takes steps with former keys again, and may emit something else in them.
+        // An instance that is retried takes steps with former keys again, and may emit something else in them.
         step.run(|call| async move { writer(run)?.emit(&format!("{}/{}", run.retried_ms, call.key), event).await })
             .await
     }
