@@ -51,7 +51,7 @@ impl SharedCounter {
         replica.read(name, |shard| Count::read(shard, name).value())
     }
 
-    /// Deletes the counter, so that it is 0 and takes no room. What other nodes add before they learn of it is dropped.
+    /// Deletes the counter, so that it is 0 and takes no room. The deletion also drops concurrent additions.
     ///
     /// # Errors
     /// Returns [`SharedDataError::Version`] below cluster version 5, or [`SharedDataError::Stopped`].

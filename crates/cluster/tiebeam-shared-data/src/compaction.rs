@@ -1,4 +1,4 @@
-//! Keeps counters small: folds the parts of ended replicas, and forgets deletions. The lowest voter does this.
+//! Keeps counters small: folds the parts of ended replicas, and forgets deletions. The voter with the lowest id does this.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use crate::writers::{ABSENCE_MAX, Status, Writers};
 /// The time between two rounds. Any change reaches all connected nodes within it.
 const ROUND: Duration = Duration::from_secs(10);
 
-/// What a round has found. Only what holds in two rounds is acted on, so that changes under way have arrived.
+/// The findings of one round. Compaction uses only those of two consecutive rounds, so changes in flight have arrived.
 #[derive(Debug, Default)]
 struct Round {
     ended: BTreeSet<ReplicaId>,

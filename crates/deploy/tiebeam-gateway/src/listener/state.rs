@@ -69,7 +69,7 @@ pub(super) struct State {
     pub(super) failed_handshakes: AtomicU64,
     pub(super) unrouted: AtomicU64,
     pub(super) actors: OnceLock<ActorHandler>,
-    /// The running calls and streams of actors. Each have the share of one service, so that followers leave room for calls.
+    /// The running calls and streams of actors. Each has the share of one service, so that followers leave room for calls.
     pub(super) actor_calls: Arc<AtomicUsize>,
     pub(super) actor_streams: Arc<AtomicUsize>,
 }

@@ -16,8 +16,10 @@ const EMIT_STEP: &str = "emit";
 const NO_SINK: &str = "this test kit can't store events; hint: use DurableTestKit";
 
 impl Wf {
-    /// Adds `event` as JSON to the stream of this instance, exactly once. Followers get it in order, also later. It counts
-    /// as a step named `emit`, and is kept as long as the instance.
+    /// Adds `event` as JSON to the stream of this instance, where it stays as long as the instance.
+    ///
+    /// This is a step named `emit`. A replay or a failover doesn't repeat the event. If the instance fails during the
+    /// step and is retried, the event may be stored twice.
     ///
     /// # Errors
     /// [`WorkflowError::Step`] if the event is too large (up to 100 KiB always fit), or below cluster version 5.
