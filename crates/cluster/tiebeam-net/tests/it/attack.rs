@@ -241,11 +241,21 @@ async fn flood_of_frames_affects_only_its_own_connection() {
     // A body for each request would take 4 GiB.
     let body = Arc::new(vec![7_u8; FRAME_BYTES_MAX - 1]);
     // The maximum number of streams that a node can open besides that of the handshake.
+    let headers = async {
+        let mut streams = Vec::new();
+        for _ in 0..256 {
+            let (mut send, recv) = connection.open_bi().await.unwrap();
+            let [a, b, c, d] = u32::try_from(FRAME_BYTES_MAX).unwrap().to_be_bytes();
+            send.write_all(&[0, 3, a, b, c, d]).await.unwrap();
+            streams.push((send, recv));
+        }
+        streams
+    };
+    // All headers go first. The bodies fill the connection's window, after which no header could be written.
+    let streams = expect_soon("the headers to be written", headers).await;
+
     let mut requests = Vec::new();
-    for _ in 0..256 {
-        let (mut send, recv) = connection.open_bi().await.unwrap();
-        let [a, b, c, d] = u32::try_from(FRAME_BYTES_MAX).unwrap().to_be_bytes();
-        send.write_all(&[0, 3, a, b, c, d]).await.unwrap();
+    for (mut send, recv) in streams {
         let body = Arc::clone(&body);
         // Continue until flow control stops the writer.
         let write = async move {
