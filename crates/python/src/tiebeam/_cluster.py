@@ -107,7 +107,7 @@ class Cluster:
         ca: str | os.PathLike[str] | None = None,
         token_without_tls: bool = False,
     ) -> Cluster:
-        """Returns the cluster that the first of these names: `addresses`, `context`, TIEBEAM_NODE, TIEBEAM_CONTEXT, the current context.
+        """Return the cluster that the first of these names: `addresses`, `context`, TIEBEAM_NODE, TIEBEAM_CONTEXT, the current context.
 
         A context's credentials go to `addresses` only if `context` names it. TIEBEAM_TOKEN applies if there is no other token.
         """
@@ -138,20 +138,20 @@ class Cluster:
         return f"Cluster({[str(address) for address in self.addresses]})"
 
     def headers(self, address: Address) -> dict[str, str]:
-        """Returns the headers that each request to this node has."""
+        """Return the headers that each request to this node has."""
         headers = {"Host": address.authority}
         if self._token is not None:
             headers["Authorization"] = f"Bearer {self._token}"
         return headers
 
     def tls(self, address: Address) -> tuple[ssl.SSLContext, str] | None:
-        """Returns the TLS settings for a node and the name that its certificate must have; none without TLS."""
+        """Return the TLS settings for a node and the name that its certificate must have; none without TLS."""
         if self._tls is None or not address.is_tls:
             return None
         return self._tls, self._tls_server_name or address.host
 
     def connect(self, address: Address, timeout: float) -> socket.socket:
-        """Connects to a node, or raises `OSError`. The socket keeps the timeout, which is in seconds."""
+        """Connect to a node, or raise `OSError`. The socket keeps the timeout, which is in seconds."""
         connection = socket.create_connection((address.host, address.port), timeout)
         try:
             connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
@@ -183,7 +183,7 @@ def _parse_addresses(given: str | Sequence[str]) -> list[Address]:
 
 
 def _parse_address(text: str) -> list[Address]:
-    """Returns the addresses that a text can mean. A host alone means the node's own port, or a reverse proxy at port 80."""
+    """Return the addresses that a text can mean. A host alone means the node's own port, or a reverse proxy at port 80."""
     match = _ADDRESS.fullmatch(text.strip(_PADDING))
     if match is None:
         # What stands before an @ may be a password.
@@ -206,7 +206,7 @@ def _parse_address(text: str) -> list[Address]:
 
 
 def _tls_context(ca: str | os.PathLike[str] | None) -> ssl.SSLContext:
-    """Trusts the authorities of the system, and those in the file `ca`."""
+    """Trust the authorities of the system, and those in the file `ca`."""
     context = ssl.create_default_context()
     # Since Python 3.13 the default refuses certificates that the command accepts, such as those without a key identifier.
     context.verify_flags &= ~ssl.VERIFY_X509_STRICT
@@ -245,7 +245,7 @@ def _named_context(name: str) -> _Context:
 
 
 def _read_contexts() -> dict[str, Any]:
-    """Reads the user's contexts. As with the keys of SSH, a file that is open to other users is refused."""
+    """Read the user's contexts. As with the keys of SSH, a file that is open to other users is refused."""
     path = _contexts_path()
     if path is None:
         return {}
@@ -280,5 +280,5 @@ def _token_of_environment() -> str | None:
 
 
 def _variable(name: str) -> str | None:
-    """Returns a variable of the environment. An empty one counts as missing."""
+    """Return a variable of the environment. An empty one counts as missing."""
     return os.environ.get(name, "").strip(_PADDING) or None

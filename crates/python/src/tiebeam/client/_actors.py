@@ -6,14 +6,15 @@ from typing import Any
 
 from tiebeam._json import dumps
 from tiebeam._stub import Invocation, event_hint, kind_name
+from tiebeam._time import Duration
 from tiebeam._types import decode
 from tiebeam.client._events import EventStream
-from tiebeam.client._request import Duration, Effect, Operation, Request, key_or_random, segment, timeout_seconds
+from tiebeam.client._request import Effect, Operation, Request, key_or_random, segment, timeout_seconds
 from tiebeam.errors import Refused
 
 
 def call(invocation: Invocation, key: str, idempotency_key: str | None, timeout: Duration | None) -> Operation[Any]:
-    """Calls a method, and returns its reply."""
+    """Call a method, and return its reply."""
     response = yield Request(
         "POST",
         f"/api/durable/{_actor_path(invocation.kind, key)}/{segment(invocation.method, 'method')}",
@@ -32,7 +33,7 @@ def call(invocation: Invocation, key: str, idempotency_key: str | None, timeout:
 
 
 def events(target: type | str, key: str, after: str | int | None, last: int | None) -> EventStream:
-    """Describes the stream of an actor."""
+    """Describe the stream of an actor."""
     return EventStream(f"/api/durable-events/{_actor_path(kind_name(target), key)}", event_hint(target), after, last)
 
 

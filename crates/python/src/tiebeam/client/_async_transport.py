@@ -36,7 +36,7 @@ class AsyncTransport:
         self._state: _LoopState | None = None
 
     async def run(self, operation: Operation[T]) -> T:
-        """Sends the requests of an operation, and returns its result."""
+        """Send the requests of an operation, and return its result."""
         state = self._state_of_running_loop()
         try:
             request = next(operation)
@@ -52,7 +52,7 @@ class AsyncTransport:
             return cast(T, end.value)
 
     async def send(self, request: Request) -> tuple[Response, AsyncConnection]:
-        """Tries a request until a node gives its final answer. The caller owns the connection that carried it."""
+        """Try a request until a node gives its final answer. The caller owns the connection that carried it."""
         state = self._state_of_running_loop()
         attempts = Attempts(self.nodes, request, self._timeout, time.monotonic())
 
@@ -70,7 +70,7 @@ class AsyncTransport:
             slots.release()
 
     async def close(self) -> None:
-        """Closes the idle connections."""
+        """Close the idle connections."""
         if self._state is not None:
             self._state.pool.close()
 
@@ -110,7 +110,7 @@ class AsyncTransport:
         return AsyncConnection(address, reader, writer)
 
     def _state_of_running_loop(self) -> _LoopState:
-        """Begins anew in another loop, as after a second `asyncio.run`."""
+        """Begin anew in another loop, as after a second `asyncio.run`."""
         loop = asyncio.get_running_loop()
         state = self._state
         if state is None or state.loop is not loop:
@@ -144,7 +144,7 @@ class AsyncConnection:
         self._writer = writer
 
     async def exchange(self, request: bytes, deadline: float) -> Response:
-        """Sends a request, and reads its response or the beginning of its stream."""
+        """Send a request, and read its response or the beginning of its stream."""
         parser = self.parser = ResponseParser()
         self._writer.write(request)
 
@@ -154,12 +154,12 @@ class AsyncConnection:
         return parser.take_response()
 
     async def receive(self, timeout: float) -> None:
-        """Passes the next bytes to the parser."""
+        """Pass the next bytes to the parser."""
         async with asyncio.timeout(timeout):
             self.parser.feed(await self._reader.read(_READ_BYTES))
 
     def is_usable(self) -> bool:
-        """Returns whether the node hasn't closed the connection."""
+        """Return whether the node hasn't closed the connection."""
         if self._reader.at_eof() or self._writer.is_closing():
             return False
 
@@ -167,7 +167,7 @@ class AsyncConnection:
         return not is_readable(self._writer.get_extra_info("socket").fileno())
 
     def close(self) -> None:
-        """Closes the connection without waiting for the node."""
+        """Close the connection without waiting for the node."""
         # If the loop is closed already, the garbage collector closes the socket.
         with contextlib.suppress(RuntimeError):
             self._writer.transport.abort()
@@ -216,7 +216,7 @@ class AsyncFollower:
         await self.aclose()
 
     async def aclose(self) -> None:
-        """Ends the iteration, also if another task waits for an update."""
+        """End the iteration, also if another task waits for an update."""
         self._is_closed = True
         self._disconnect()
         await asyncio.sleep(0)
@@ -255,7 +255,7 @@ class AsyncFollower:
 
 
 async def _acquire(slots: asyncio.Semaphore, deadline: float) -> bool:
-    """Takes a slot, unless the deadline comes first."""
+    """Take a slot, unless the deadline comes first."""
     if not slots.locked():
         return await slots.acquire()
 

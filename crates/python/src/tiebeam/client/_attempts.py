@@ -37,7 +37,7 @@ class Nodes:
         ]
 
     def avoid(self, address: Address) -> None:
-        """Makes later requests begin with the next address, if they would begin with this one."""
+        """Make later requests begin with the next address, if they would begin with this one."""
         preferred = self.preferred
         if self.addresses[preferred] == address:
             self.preferred = (preferred + 1) % len(self.addresses)
@@ -72,12 +72,12 @@ class Attempts:
         return self._nodes.addresses[self._index]
 
     def connect_timeout(self, now: float) -> float:
-        """Returns how many seconds connecting may take."""
+        """Return how many seconds connecting may take."""
         self._began = now
         return max(0.001, min(self._limit, self.deadline - now))
 
     def begin(self, now: float) -> tuple[bytes, float]:
-        """Returns the bytes to send, and the time until which the answer is awaited."""
+        """Return the bytes to send, and the time until which the answer is awaited."""
         request = self._request
         self._began = max(now, self.wait_until)
 
@@ -96,20 +96,20 @@ class Attempts:
         return self._encode("&".join(parameters)), answer_deadline
 
     def not_sent(self, error: OSError, now: float) -> float:
-        """Reports that there was no connection."""
+        """Report that there was no connection."""
         reason = f"{self.address} can't be reached: {_describe(error)}"
         if isinstance(error, ssl.SSLCertVerificationError):
             self._mark_unfit(ConfigurationError(f"{reason}; hint: name the authority of its certificate with ca="))
         return self._next_pause(reason, now)
 
     def lost(self, error: OSError, now: float) -> float:
-        """Reports that the request was sent, and no whole answer came."""
+        """Report that the request was sent, and no whole answer came."""
         reason = f"{self.address} gave no answer: {_describe(error)}"
         self._note_unknown_effect(reason)
         return self._next_pause(reason, now)
 
     def answered(self, response: Response, now: float) -> float | None:
-        """Reports an answer. Returns none if it is the final one."""
+        """Report an answer. Return none if it is the final one."""
         status = response.status
         if status in _STATUSES_WITH_UNKNOWN_EFFECT or status in _STATUSES_WITHOUT_EFFECT:
             reason = f"{self.address} answered: {response.detail()}"
@@ -134,7 +134,7 @@ class Attempts:
         return None
 
     def unavailable(self, reason: str) -> Unavailable:
-        """Returns the error with which the request ends."""
+        """Return the error with which the request ends."""
         # The last attempt is often cut short by the deadline, and an earlier answer says more.
         if self._node_reason not in (None, reason):
             reason = f"{reason}; before that, {self._node_reason}"
@@ -163,7 +163,7 @@ class Attempts:
             raise self.unavailable(reason)
 
     def _mark_unfit(self, error: TiebeamError) -> None:
-        """Notes a failure that waiting doesn't fix, and raises it once every address has had one."""
+        """Note a failure that waiting doesn't fix, and raise it once every address has had one."""
         self._unfit.add(self._index)
         if len(self._unfit) == len(self._nodes.addresses):
             raise self.unavailable(str(error)) if self._may_have_been_done else error
@@ -193,6 +193,6 @@ def _describe(error: OSError) -> str:
 
 
 def _retry_after(response: Response) -> float:
-    """Returns the pause that a quota asks for. After status 503, another node may be able to answer at once."""
+    """Return the pause that a quota asks for. After status 503, another node may be able to answer at once."""
     text = response.headers.get("retry-after", "")
     return float(text) if response.status == 429 and text.isdecimal() else 0.0

@@ -8,11 +8,12 @@ from typing import Any, Generic, Self, TypeVar, cast
 
 from tiebeam._cluster import Cluster
 from tiebeam._stub import Stub
+from tiebeam._time import Duration
 from tiebeam._workflow import Workflow
 from tiebeam.client import _actors, _keys, _topics
 from tiebeam.client._keys import Entry
 from tiebeam.client._queues import Job, QueueOperations
-from tiebeam.client._request import Duration, timeout_seconds
+from tiebeam.client._request import timeout_seconds
 from tiebeam.client._topics import Record, RecordPosition
 from tiebeam.client._transport import Follower, Transport
 from tiebeam.client._workflows import Instance
@@ -54,11 +55,11 @@ class Client:
         self.close()
 
     def close(self) -> None:
-        """Closes the connections, except those of followers."""
+        """Close the connections, except those of followers."""
         self._transport.close()
 
     def actor(self, kind: type | str, key: str, *, idempotency_key: str | None = None, timeout: Duration | None = None) -> Any:
-        """Returns an object whose methods call those of a durable actor, as in `client.actor(Account, "ada").credit(cents=5)`.
+        """Return an object whose methods call those of a durable actor, as in `client.actor(Account, "ada").credit(cents=5)`.
 
         A call returns the method's reply, or raises `Refused`. It takes effect once, although the client may repeat it.
         To make your own repetitions count once too, give them the same `idempotency_key`.
@@ -66,21 +67,21 @@ class Client:
         return Stub(kind, lambda invocation: self._transport.run(_actors.call(invocation, key, idempotency_key, timeout)))
 
     def follow(self, kind: type | str, key: str, *, after: str | int | None = None, last: int | None = None) -> Follower:
-        """Follows a durable actor from now on, or `after` the position of an event, or beginning with its `last` events."""
+        """Follow a durable actor from now on, or `after` the position of an event, or beginning with its `last` events."""
         return Follower(self._transport, _actors.events(kind, key, after, last))
 
     def start(self, workflow: Workflow[In, Out], input: In | None = None, *, id: str | None = None) -> WorkflowHandle[Out]:
-        """Starts an instance of a workflow, unless one with this `id` exists. The default id is random."""
+        """Start an instance of a workflow, unless one with this `id` exists. The default id is random."""
         instance = Instance(workflow, id)
         self._transport.run(instance.start(input))
         return WorkflowHandle(self._transport, instance)
 
     def run(self, workflow: Workflow[In, Out], input: In | None = None, *, id: str | None = None, timeout: Duration | None = None) -> Out:
-        """Starts an instance as `start` does, and waits for it as `result` does."""
+        """Start an instance as `start` does, and wait for it as `result` does."""
         return cast(Out, self._transport.run(Instance(workflow, id).run(input, timeout)))
 
     def workflow(self, workflow: Workflow[Any, Out], id: str) -> WorkflowHandle[Out]:
-        """Returns the handle of an instance, without checking that it exists."""
+        """Return the handle of an instance, without checking that it exists."""
         return WorkflowHandle(self._transport, Instance(workflow, id))
 
     def publish(
@@ -92,16 +93,16 @@ class Client:
         headers: Mapping[str, str | bytes] | None = None,
         idempotency_key: str | None = None,
     ) -> RecordPosition:
-        """Publishes a record, and returns once it is durable. Bytes and texts are stored as they are, and other values as JSON."""
+        """Publish a record, and return once it is durable. Bytes and texts are stored as they are, and other values as JSON."""
         positions = self.publish_many(topic, [Record(value, key, headers or {})], idempotency_key=idempotency_key)
         return positions[0]
 
     def publish_many(self, topic: str, records: Iterable[object], *, idempotency_key: str | None = None) -> list[RecordPosition]:
-        """Publishes up to 10,000 records in one request. Each is a `Record`, or only a value."""
+        """Publish up to 10,000 records in one request. Each is a `Record`, or only a value."""
         return self._transport.run(_topics.publish(topic, records, idempotency_key))
 
     def queue(self, topic: str, name: str) -> Queue:
-        """Returns a queue of a topic, without checking that it exists."""
+        """Return a queue of a topic, without checking that it exists."""
         return Queue(self._transport, QueueOperations(topic, name))
 
 
@@ -117,7 +118,7 @@ class WorkflowHandle(Generic[Out]):
         return f"WorkflowHandle({self.id!r})"
 
     def result(self, timeout: Duration | None = None) -> Out:
-        """Waits for the end of the instance, also through outages of the cluster, and returns its result.
+        """Wait for the end of the instance, also through outages of the cluster, and return its result.
 
         Raises `WorkflowFailed` if it has failed, was cancelled or is stuck. After `timeout`, this raises `TimeoutError`,
         and the instance goes on.
@@ -125,23 +126,23 @@ class WorkflowHandle(Generic[Out]):
         return cast(Out, self._transport.run(self._instance.result(timeout)))
 
     def status(self) -> str:
-        """Returns `running`, `compensating`, `stuck`, `completed`, `compensated`, `failed` or `cancelled`."""
+        """Return `running`, `compensating`, `stuck`, `completed`, `compensated`, `failed` or `cancelled`."""
         return self._transport.run(self._instance.status())
 
     def signal(self, name: str, payload: object = None, *, idempotency_key: str | None = None) -> None:
-        """Sends a signal, and returns once it is durable. The instance receives it now or later."""
+        """Send a signal, and return once it is durable. The instance receives it now or later."""
         self._transport.run(self._instance.signal(name, payload, idempotency_key))
 
     def answer(self, name: str, type: Any = Any) -> Any:
-        """Returns the last answer that the instance has set under this name, or `None` if there is none."""
+        """Return the last answer that the instance has set under this name, or `None` if there is none."""
         return self._transport.run(self._instance.answer(name, type))
 
     def cancel(self, reason: str = "") -> None:
-        """Asks the instance to end after its compensations. Raises `Conflict` if it has ended already."""
+        """Ask the instance to end after its compensations. Raise `Conflict` if it has ended already."""
         self._transport.run(self._instance.cancel(reason))
 
     def follow(self, type: Any = Any, *, after: str | int | None = None, last: int | None = None) -> Follower:
-        """Follows the instance until it ends, by default from its first event. Its events are converted to `type`."""
+        """Follow the instance until it ends, by default from its first event. Its events are converted to `type`."""
         return Follower(self._transport, self._instance.events(type, after, last))
 
 
@@ -155,22 +156,22 @@ class Keys:
         self._transport = transport
 
     def get(self, key: str) -> Entry | None:
-        """Returns a key with its value and revision, or `None` if it doesn't exist."""
+        """Return a key with its value and revision, or `None` if it doesn't exist."""
         return self._transport.run(_keys.get(key))
 
     def put(self, key: str, value: object, *, revision: int | None = None) -> int:
-        """Sets a key, and returns its new revision. Bytes and texts are stored as they are, and other values as JSON.
+        """Set a key, and return its new revision. Bytes and texts are stored as they are, and other values as JSON.
 
         With `revision`, this raises `Conflict` unless the key still has that one. With 0, the key must not exist.
         """
         return self._transport.run(_keys.put(key, value, revision))
 
     def delete(self, key: str, *, revision: int | None = None) -> None:
-        """Deletes a key if it exists. With `revision`, this raises `Conflict` unless the key still has that one."""
+        """Delete a key if it exists. With `revision`, this raises `Conflict` unless the key still has that one."""
         self._transport.run(_keys.delete(key, revision))
 
     def list(self, prefix: str = "", *, after: str | None = None, limit: int | None = None) -> list[Entry]:
-        """Returns the keys with a prefix in order. A long list is read in pages, between which keys can change."""
+        """Return the keys with a prefix in order. A long list is read in pages, between which keys can change."""
         return self._transport.run(_keys.list_entries(prefix, after, limit))
 
 
@@ -185,25 +186,25 @@ class Queue:
         self._operations = operations
 
     def take(self, limit: int = 1, *, wait: Duration = 0.0, lease: Duration | None = None) -> list[Job]:
-        """Leases up to `limit` jobs as soon as there are some. The list is empty if none arrives within `wait`."""
+        """Lease up to `limit` jobs as soon as there are some. The list is empty if none arrives within `wait`."""
         return self._transport.run(self._operations.take(limit, wait, lease))
 
     def acknowledge(self, *jobs: Job) -> None:
-        """Finishes jobs."""
+        """Finish jobs."""
         self._transport.run(self._operations.acknowledge(jobs))
 
     def release(self, *jobs: Job, delay: Duration | None = None, error: str | None = None) -> None:
-        """Lets jobs be delivered again. One whose deliveries are used up becomes a dead letter."""
+        """Let jobs be delivered again. One whose deliveries are used up becomes a dead letter."""
         self._transport.run(self._operations.release(jobs, delay, error))
 
     def postpone(self, *jobs: Job, delay: Duration | None = None) -> None:
-        """Gives jobs back without using up a delivery, by default for one second."""
+        """Give jobs back without using up a delivery, by default for one second."""
         self._transport.run(self._operations.postpone(jobs, delay))
 
     def reject(self, *jobs: Job, error: str | None = None) -> None:
-        """Makes jobs dead letters without further deliveries."""
+        """Make jobs dead letters without further deliveries."""
         self._transport.run(self._operations.reject(jobs, error))
 
     def extend(self, *jobs: Job, lease: Duration | None = None) -> None:
-        """Lets the leases of jobs last for `lease` from now on, by default as long as the queue says."""
+        """Let the leases of jobs last for `lease` from now on, by default as long as the queue says."""
         self._transport.run(self._operations.extend(jobs, lease))

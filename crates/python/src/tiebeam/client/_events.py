@@ -69,23 +69,23 @@ class EventStream:
         return bool(self._received)
 
     def resume(self) -> Request:
-        """Drops what a lost connection has left incomplete, and returns the request for the events after the last whole one."""
+        """Drop what a lost connection has left incomplete, and return the request for the events after the last whole one."""
         self._partial_line.clear()
         self._fields.clear()
         return Request("GET", self.path, Effect.NONE, {"after": self._position, "last": self._last})
 
     def tolerate(self, error: Unavailable) -> None:
-        """Raises the error of a first connection, whose address may be wrong. A stream that has begun outlasts any outage."""
+        """Raise the error of a first connection, whose address may be wrong. A stream that has begun outlasts any outage."""
         if not self._has_begun:
             raise error
         log.warning("stream is interrupted, and is tried again: %s", error)
 
     def pause(self) -> float:
-        """Returns the seconds before the next connection. They vary, so that the followers of a lost node don't return at once."""
+        """Return the seconds before the next connection. They vary, so that the followers of a lost node don't return at once."""
         return random.uniform(0.02, 0.2) if self._has_begun else 0.0
 
     def feed(self, data: bytes) -> None:
-        """Takes the next bytes of the response's body."""
+        """Take the next bytes of the response's body."""
         self._has_begun = True
 
         *line_ends, rest = data.split(b"\n")
@@ -100,7 +100,7 @@ class EventStream:
             raise RequestError(f"event of {self.path} is longer than the limit of {BODY_BYTES_MAX} bytes", status=200)
 
     def take_update(self) -> Update:
-        """Returns the next update. If its value doesn't fit the type, this raises `UnfitValue`, and the next call goes on after it."""
+        """Return the next update. If its value doesn't fit the type, this raises `UnfitValue`, and the next call goes on after it."""
         name, position, data = self._received.popleft()
         if name == "reset":
             return Reset()

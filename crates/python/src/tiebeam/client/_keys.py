@@ -23,23 +23,23 @@ class Entry(Payload):
 
 
 def get(key: str) -> Operation[Entry | None]:
-    """Returns a key, or none."""
+    """Return a key, or none."""
     response = yield Request("GET", _path(key), Effect.NONE)
     return None if response.status == 404 else _entry(response.json())
 
 
 def put(key: str, value: object, revision: int | None) -> Operation[int]:
-    """Sets a key, and returns the revision of the change."""
+    """Set a key, and return the revision of the change."""
     return _change("PUT", key, to_bytes(value), revision)
 
 
 def delete(key: str, revision: int | None) -> Operation[None]:
-    """Deletes a key."""
+    """Delete a key."""
     yield from _change("DELETE", key, b"", revision)
 
 
 def list_entries(prefix: str, after: str | None, limit: int | None) -> Operation[list[Entry]]:
-    """Reads the keys with a prefix, page by page."""
+    """Read the keys with a prefix, page by page."""
     entries: list[Entry] = []
     while limit is None or len(entries) < limit:
         page_limit = _PAGE_KEYS_MAX if limit is None else min(limit - len(entries), _PAGE_KEYS_MAX)

@@ -28,7 +28,7 @@ class Payload:
     def json(self, type: Any = ...) -> Any: ...
 
     def json(self, type: Any = Any) -> Any:
-        """Returns the value as JSON, converted to `type`. Raises `UnfitValue` if it is something else."""
+        """Return the value as JSON, converted to `type`. Raise `UnfitValue` if it is something else."""
         try:
             data = loads(self.value)
         except ValueError as error:
@@ -37,7 +37,7 @@ class Payload:
 
 
 def to_bytes(value: object) -> bytes:
-    """Returns bytes as they are, a text as UTF-8, and anything else as JSON."""
+    """Return bytes as they are, a text as UTF-8, and anything else as JSON."""
     if isinstance(value, bytes | bytearray | memoryview):
         return bytes(value)
     if isinstance(value, str):
@@ -46,7 +46,7 @@ def to_bytes(value: object) -> bytes:
 
 
 def to_data(value: object) -> str | dict[str, str]:
-    """Returns the bytes of a value as the API's type `Data`."""
+    """Return the bytes of a value as the API's type `Data`."""
     data = to_bytes(value)
     try:
         return data.decode()
@@ -55,7 +55,7 @@ def to_data(value: object) -> str | dict[str, str]:
 
 
 def from_data(data: str | dict[str, str] | None) -> bytes:
-    """Returns the bytes of the API's type `Data`."""
+    """Return the bytes of the API's type `Data`."""
     if isinstance(data, dict):
         return bytes.fromhex(data["hex"])
     return (data or "").encode()

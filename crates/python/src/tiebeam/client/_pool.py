@@ -37,7 +37,7 @@ class Pool(Generic[C]):
         self._is_closed = False
 
     def take(self, address: Address) -> C | None:
-        """Returns the connection that was used last, if there is a usable one."""
+        """Return the connection that was used last, if there is a usable one."""
         idle = self._idle[address]
         while True:
             try:
@@ -50,7 +50,7 @@ class Pool(Generic[C]):
             connection.close()
 
     def put(self, connection: C) -> None:
-        """Keeps a connection for another request."""
+        """Keep a connection for another request."""
         idle = self._idle[connection.address]
         if len(idle) >= _IDLE_CONNECTIONS_MAX:
             connection.close()
@@ -61,7 +61,7 @@ class Pool(Generic[C]):
             self.close()
 
     def close(self) -> None:
-        """Closes the idle connections, and those that are put back later."""
+        """Close the idle connections, and those that are put back later."""
         self._is_closed = True
         for address in self._idle:
             while (connection := self.take(address)) is not None:
@@ -69,7 +69,7 @@ class Pool(Generic[C]):
 
 
 def is_readable(descriptor: int) -> bool:
-    """Returns whether a socket has input. For an idle connection, that means that the node has closed it."""
+    """Return whether a socket has input. For an idle connection, that means that the node has closed it."""
     # `select` fails for descriptors above 1023, but Windows has nothing else.
     if not hasattr(select, "poll"):
         readable, _, _ = select.select([descriptor], [], [], 0)

@@ -8,8 +8,9 @@ from dataclasses import dataclass
 from typing import Any
 
 from tiebeam._json import dumps
+from tiebeam._time import Duration
 from tiebeam.client._payload import Payload, from_data
-from tiebeam.client._request import Duration, Effect, Operation, Request, milliseconds, seconds, segment
+from tiebeam.client._request import Effect, Operation, Request, milliseconds, seconds, segment
 
 # How many seconds one request waits for jobs. Only then is a node noticed that has gone silent.
 _WAIT_MAX = 20.0
@@ -41,7 +42,7 @@ class QueueOperations:
         self._path = f"/api/topics/{segment(topic, 'topic')}/queues/{segment(name, 'name of the queue')}"
 
     def take(self, limit: int, wait: Duration, lease: Duration | None) -> Operation[list[Job]]:
-        """Leases jobs as soon as there are some."""
+        """Lease jobs as soon as there are some."""
         deadline = time.monotonic() + seconds(wait, "wait")
         query: dict[str, str | int | None] = {"limit": limit, "lease_ms": milliseconds(lease, "lease")}
 
@@ -55,23 +56,23 @@ class QueueOperations:
                 return jobs
 
     def acknowledge(self, jobs: Sequence[Job]) -> Operation[None]:
-        """Finishes jobs."""
+        """Finish jobs."""
         return self._settle("acknowledge", jobs, {})
 
     def release(self, jobs: Sequence[Job], delay: Duration | None, error: str | None) -> Operation[None]:
-        """Lets jobs be delivered again."""
+        """Let jobs be delivered again."""
         return self._settle("release", jobs, {"delay_ms": milliseconds(delay, "delay"), "error": _shorten(error)})
 
     def postpone(self, jobs: Sequence[Job], delay: Duration | None) -> Operation[None]:
-        """Gives jobs back without using up a delivery."""
+        """Give jobs back without using up a delivery."""
         return self._settle("postpone", jobs, {"delay_ms": milliseconds(delay, "delay")})
 
     def reject(self, jobs: Sequence[Job], error: str | None) -> Operation[None]:
-        """Makes jobs dead letters."""
+        """Make jobs dead letters."""
         return self._settle("reject", jobs, {"error": _shorten(error)})
 
     def extend(self, jobs: Sequence[Job], lease: Duration | None) -> Operation[None]:
-        """Extends the leases of jobs."""
+        """Extend the leases of jobs."""
         return self._settle("extend", jobs, {"lease_ms": milliseconds(lease, "lease")})
 
     def _settle(self, action: str, jobs: Sequence[Job], query: dict[str, str | int | None]) -> Operation[None]:

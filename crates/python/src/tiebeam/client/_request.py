@@ -11,12 +11,10 @@ from datetime import timedelta
 from typing import TypeAlias, TypeVar
 from urllib.parse import quote
 
+from tiebeam._time import Duration
 from tiebeam.client._response import Response
 
 T = TypeVar("T")
-
-Duration: TypeAlias = float | timedelta
-"""A number of seconds, or a `timedelta`."""
 
 _CONTROL_CHARACTER = re.compile(r"[\x00-\x1f\x7f]")
 
@@ -52,7 +50,7 @@ Operation: TypeAlias = Generator[Request, Response, T]
 
 
 def segment(text: str, what: str) -> str:
-    """Returns a text as exactly one segment of a path."""
+    """Return a text as exactly one segment of a path."""
     if not isinstance(text, str):
         raise TypeError(f"{what} must be a str, not {type(text).__name__}")
     if not text:
@@ -65,12 +63,12 @@ def segment(text: str, what: str) -> str:
 
 
 def random_id() -> str:
-    """Returns a text that no other process chooses, also after a fork."""
+    """Return a text that no other process chooses, also after a fork."""
     return os.urandom(16).hex()
 
 
 def key_or_random(idempotency_key: str | None) -> str:
-    """Returns the caller's idempotency key, or else a new one."""
+    """Return the caller's idempotency key, or else a new one."""
     if idempotency_key is None:
         return random_id()
 
@@ -81,7 +79,7 @@ def key_or_random(idempotency_key: str | None) -> str:
 
 
 def seconds(duration: Duration, what: str) -> float:
-    """Returns a duration that isn't negative as a number."""
+    """Return a duration that isn't negative as a number."""
     value = duration.total_seconds() if isinstance(duration, timedelta) else duration
     if not value >= 0:
         raise ValueError(f"{what} is {duration}, expected at least 0 seconds")
@@ -89,7 +87,7 @@ def seconds(duration: Duration, what: str) -> float:
 
 
 def timeout_seconds(timeout: Duration) -> float:
-    """Returns the timeout of requests as a number."""
+    """Return the timeout of requests as a number."""
     value = seconds(timeout, "timeout")
     if value == 0:
         raise ValueError("timeout is 0, so no request could succeed")
@@ -97,5 +95,5 @@ def timeout_seconds(timeout: Duration) -> float:
 
 
 def milliseconds(duration: Duration | None, what: str) -> int | None:
-    """Returns an optional duration as the value of a parameter."""
+    """Return an optional duration as the value of a parameter."""
     return None if duration is None else round(seconds(duration, what) * 1000)

@@ -40,13 +40,13 @@ class Response:
         return self.status == 204 or "json" in content_type or content_type.startswith("text/event-stream")
 
     def check(self) -> None:
-        """Raises `RequestError` unless the request has succeeded."""
+        """Raise `RequestError` unless the request has succeeded."""
         if not 200 <= self.status < 300:
             error_type = Conflict if self.status == 409 else RequestError
             raise error_type(self.detail(), status=self.status)
 
     def json(self) -> Any:
-        """Returns the body of a successful request."""
+        """Return the body of a successful request."""
         self.check()
         try:
             return loads(self.body)
@@ -54,7 +54,7 @@ class Response:
             raise RequestError(f"answer of the node can't be read: {error}", status=self.status) from error
 
     def problem(self) -> dict[str, Any]:
-        """Returns the problem details of a failed request; they are empty if the body is something else."""
+        """Return the problem details of a failed request; they are empty if the body is something else."""
         try:
             problem = loads(self.body)
         except ValueError:
@@ -62,7 +62,7 @@ class Response:
         return problem if isinstance(problem, dict) else {}
 
     def detail(self) -> str:
-        """Returns why the request has failed."""
+        """Return why the request has failed."""
         return str(self.problem().get("detail", f"status {self.status}"))
 
 
@@ -108,7 +108,7 @@ class ResponseParser:
         return self._expected is _Part.END and self._keeps_alive and not self._input
 
     def feed(self, data: bytes) -> None:
-        """Takes the next bytes. No bytes mean that the peer has closed the connection."""
+        """Take the next bytes. No bytes mean that the peer has closed the connection."""
         if not data:
             if self._expected is not _Part.BODY_UNTIL_CLOSE:
                 raise ConnectionError("connection was closed before the answer was complete")
@@ -123,17 +123,17 @@ class ResponseParser:
             raise RequestError(f"answer is longer than the limit of {BODY_BYTES_MAX} bytes", status=self._status)
 
     def take_response(self) -> Response:
-        """Returns the response with the part of its body that hasn't been taken."""
+        """Return the response with the part of its body that hasn't been taken."""
         return Response(self._status, self._headers, self.take_body())
 
     def take_body(self) -> bytes:
-        """Returns the bytes of the body that have arrived since the last call."""
+        """Return the bytes of the body that have arrived since the last call."""
         body = bytes(self._body)
         self._body.clear()
         return body
 
     def _parse_part(self) -> bool:
-        """Parses the beginning of the input. Returns false if that needs more bytes."""
+        """Parse the beginning of the input. Return false if that needs more bytes."""
         if self._expected in (_Part.BODY, _Part.CHUNK, _Part.BODY_UNTIL_CLOSE):
             self._parse_data()
             return True

@@ -31,7 +31,7 @@ class RecordPosition:
 
 
 def publish(topic: str, values: Iterable[object], idempotency_key: str | None) -> Operation[list[RecordPosition]]:
-    """Publishes records or plain values in one request."""
+    """Publish records or plain values in one request."""
     if isinstance(values, str | bytes | Mapping):
         raise TypeError(f"expected a list of values or records, not one {type(values).__name__}")
 

@@ -35,7 +35,7 @@ class Transport:
         self._pool: Pool[Connection] = Pool(cluster.addresses)
 
     def run(self, operation: Operation[T]) -> T:
-        """Sends the requests of an operation, and returns its result."""
+        """Send the requests of an operation, and return its result."""
         try:
             request = next(operation)
             while True:
@@ -50,7 +50,7 @@ class Transport:
             return cast(T, end.value)
 
     def send(self, request: Request) -> tuple[Response, Connection]:
-        """Tries a request until a node gives its final answer. The caller owns the connection that carried it."""
+        """Try a request until a node gives its final answer. The caller owns the connection that carried it."""
         attempts = Attempts(self.nodes, request, self._timeout, time.monotonic())
         while True:
             try:
@@ -76,7 +76,7 @@ class Transport:
             time.sleep(pause)
 
     def close(self) -> None:
-        """Closes the idle connections."""
+        """Close the idle connections."""
         self._pool.close()
 
     def _connect(self, attempts: Attempts) -> Connection:
@@ -103,7 +103,7 @@ class Connection:
         self.close()
 
     def exchange(self, request: bytes, deadline: float) -> Response:
-        """Sends a request, and reads its response or the beginning of its stream."""
+        """Send a request, and read its response or the beginning of its stream."""
         self.parser = ResponseParser()
         self._set_deadline(deadline)
         self._socket.sendall(request)
@@ -113,22 +113,22 @@ class Connection:
         return self.parser.take_response()
 
     def receive(self, deadline: float) -> None:
-        """Passes the next bytes to the parser."""
+        """Pass the next bytes to the parser."""
         self._set_deadline(deadline)
         self.parser.feed(self._socket.recv(_READ_BYTES))
 
     def is_usable(self) -> bool:
-        """Returns whether this process has opened the connection, and the node hasn't closed it."""
+        """Return whether this process has opened the connection, and the node hasn't closed it."""
         return self._process_id == os.getpid() and not is_readable(self._socket.fileno())
 
     def interrupt(self) -> None:
-        """Wakes a thread that waits for bytes."""
+        """Wake a thread that waits for bytes."""
         if self._process_id == os.getpid():
             with contextlib.suppress(OSError):
                 self._socket.shutdown(socket.SHUT_RDWR)
 
     def close(self) -> None:
-        """Closes the descriptor. It sends nothing, since the parent of a forked process may still use the connection."""
+        """Close the descriptor. It sends nothing, since the parent of a forked process may still use the connection."""
         self._socket.close()
 
     def _set_deadline(self, deadline: float) -> None:
@@ -176,7 +176,7 @@ class Follower:
         self.close()
 
     def close(self) -> None:
-        """Ends the iteration, also if another thread waits for an update."""
+        """End the iteration, also if another thread waits for an update."""
         self._is_closed = True
 
         # The connection closes with its last reference, so no thread reads from a descriptor that was given out again.

@@ -7,11 +7,12 @@ import time
 from typing import Any
 
 from tiebeam._json import dumps, encode, loads
+from tiebeam._time import Duration
 from tiebeam._types import decode
 from tiebeam._workflow import Workflow
 from tiebeam.client._attempts import log
 from tiebeam.client._events import EventStream
-from tiebeam.client._request import Duration, Effect, Operation, Request, key_or_random, random_id, seconds, segment
+from tiebeam.client._request import Effect, Operation, Request, key_or_random, random_id, seconds, segment
 from tiebeam.errors import TiebeamError, Unavailable, UnfitValue, WorkflowFailed
 
 # How many seconds one request waits for the end. Only then is a node noticed that has gone silent.
@@ -36,7 +37,7 @@ class Instance:
         self._path = f"/api/workflows/{self._segment}"
 
     def start(self, input: object) -> Operation[None]:
-        """Starts the instance, unless it exists. Its id serves as the idempotency key."""
+        """Start the instance, unless it exists. Its id serves as the idempotency key."""
         parameter = "definition" if self._workflow.is_definition else "code"
 
         # Without a body, a definition gets its usual input, an empty object.
@@ -45,29 +46,29 @@ class Instance:
         response.check()
 
     def run(self, input: object, timeout: Duration | None) -> Operation[Any]:
-        """Starts the instance, and waits for its result. That takes two requests, since the answer to a start has no result."""
+        """Start the instance, and wait for its result. That takes two requests, since the answer to a start has no result."""
         deadline = _deadline(timeout)
         yield from self.start(input)
         return (yield from self._result_until(deadline))
 
     def result(self, timeout: Duration | None) -> Operation[Any]:
-        """Waits for the end of the instance, also through outages, and returns its result."""
+        """Wait for the end of the instance, also through outages, and return its result."""
         return self._result_until(_deadline(timeout))
 
     def status(self) -> Operation[str]:
-        """Returns the status of the instance."""
+        """Return the status of the instance."""
         response = yield Request("GET", self._path, Effect.NONE)
         return str(response.json()["status"])
 
     def signal(self, name: str, payload: object, idempotency_key: str | None) -> Operation[None]:
-        """Sends a signal."""
+        """Send a signal."""
         path = f"{self._path}/signals/{segment(name, 'name of the signal')}"
         key = key_or_random(idempotency_key)
         response = yield Request("POST", path, Effect.IDEMPOTENT, body=dumps(encode(payload)), idempotency_key=key)
         response.check()
 
     def answer(self, name: str, hint: Any) -> Operation[Any]:
-        """Returns an answer that the instance has set, or none."""
+        """Return an answer that the instance has set, or none."""
         response = yield Request("GET", f"{self._path}/answers/{segment(name, 'name of the answer')}", Effect.NONE)
         if response.status == 404:
             # An unknown instance has the same status as a missing answer.
@@ -77,7 +78,7 @@ class Instance:
         return self._decode(hint, response.json().get("value") or "", f"answer {name!r}")
 
     def cancel(self, reason: str) -> Operation[None]:
-        """Cancels the instance."""
+        """Cancel the instance."""
         response = yield Request("POST", f"{self._path}/cancel", Effect.IDEMPOTENT, {"reason": reason or None})
 
         # The node refuses to cancel an instance that has ended, which an earlier attempt may have caused.
@@ -91,7 +92,7 @@ class Instance:
         response.check()
 
     def events(self, hint: Any, after: str | int | None, last: int | None) -> EventStream:
-        """Describes the stream of the instance."""
+        """Describe the stream of the instance."""
         return EventStream(f"/api/workflow-events/{self._segment}", hint, after, last)
 
     def _result_until(self, deadline: float) -> Operation[Any]:
