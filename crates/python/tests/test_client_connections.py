@@ -10,6 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from test_client_support import SILENCE, answer, connect_fixture, mock_fixture  # noqa: F401
+
 from tiebeam._workflow import Workflow
 from tiebeam.client import AsyncClient, Client, _async_transport, _response
 from tiebeam.client._response import ResponseParser

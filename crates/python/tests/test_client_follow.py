@@ -5,6 +5,7 @@ from itertools import islice
 
 import pytest
 from test_client_support import DROP, STREAM_HEAD, Reply, connect_fixture, dead_url_fixture, mock_fixture, problem, stream  # noqa: F401
+
 from tiebeam._workflow import Workflow
 from tiebeam.client import Client, Event, Notice, Reset, _events
 from tiebeam.client._events import EventStream

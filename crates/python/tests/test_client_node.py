@@ -7,6 +7,7 @@ from datetime import timedelta
 
 import pytest
 from test_client_support import connect_fixture, dead_url_fixture  # noqa: F401
+
 from tiebeam._workflow import Workflow
 from tiebeam.client import Conflict, Entry, Record, RecordPosition, _keys
 from tiebeam.errors import RequestError, WorkflowFailed

@@ -6,6 +6,7 @@ from itertools import islice
 import pytest
 from client_app import Account, Claim, Credited, client_refund
 from test_client_support import connect_fixture  # noqa: F401
+
 from tiebeam.client import Notice
 from tiebeam.errors import Refused, RequestError
 

@@ -2,6 +2,7 @@
 
 import pytest
 from test_client_support import DROP, SILENCE, Reply, answer, connect_fixture, dead_url_fixture, mock_fixture, problem  # noqa: F401
+
 from tiebeam._workflow import Workflow
 from tiebeam.client import Conflict, _workflows
 from tiebeam.errors import Refused, RequestError, TiebeamError, Unavailable, WorkflowFailed

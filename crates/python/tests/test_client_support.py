@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from urllib.parse import parse_qsl
 
 import pytest
+
 from tiebeam.client import AsyncClient, AsyncFollower, AsyncKeys, AsyncQueue, AsyncWorkflowHandle, Client
 
 STREAM_HEAD = b"HTTP/1.1 200 OK\r\ncontent-type: text/event-stream\r\ntransfer-encoding: chunked\r\n\r\n"

@@ -1,6 +1,7 @@
 """How a cluster is found. No test here connects to anything."""
 
 import pytest
+
 from tiebeam._cluster import Address, Cluster
 from tiebeam.errors import ConfigurationError
 
