@@ -12,7 +12,9 @@ use tiebeam_declared::provider::{
 };
 use tiebeam_states::source::Document;
 use tiebeam_workflow::binding::{connection_name, resolve_references, substitute, used_bindings};
-use tiebeam_workflow::{Workflows, check_definition, definition_name_problem, parse_definition, placeholder_warnings};
+use tiebeam_workflow::{
+    CODE_QUALIFIER, Workflows, check_definition, definition_name_problem, parse_definition, placeholder_warnings,
+};
 
 use crate::operations::definitions::{deploy, undeploy};
 
@@ -144,7 +146,9 @@ fn add_arns(name: &str, part: &Value, references: &mut Vec<Reference>) {
     if let Some(arn) = arn("StateMachineArn") {
         let qualified = arn.rsplit(":stateMachine:").next().unwrap_or_default();
         let child = qualified.split(':').next().unwrap_or_default();
-        if child != name {
+        if qualified.strip_prefix(child).and_then(|rest| rest.strip_prefix(':')) == Some(CODE_QUALIFIER) {
+            references.push(Reference::new("source", Relation::Feeds, "workflow-code", child).optional());
+        } else if child != name {
             references.push(Reference::new("source", Relation::Feeds, "definitions", child).optional());
         }
     }

@@ -69,9 +69,12 @@ impl ChildWorkflow {
         Self { origin: Origin::Deployed { version: None }, ..Self::registered(name, input) }
     }
 
-    /// Runs the selected version of a deployed definition instead.
+    /// Runs the selected version of a deployed definition instead. Code has no versions.
     pub(crate) fn select(self, Selection { version, attributes }: Selection) -> Self {
-        Self { origin: Origin::Deployed { version }, attributes, ..self }
+        match self.origin {
+            Origin::Code => self,
+            Origin::Deployed { .. } => Self { origin: Origin::Deployed { version }, attributes, ..self },
+        }
     }
 
     pub(crate) fn name(&self) -> &str {

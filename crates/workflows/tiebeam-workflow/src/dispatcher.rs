@@ -111,8 +111,13 @@ impl Dispatcher {
 
     /// Stops running instances for other nodes. Returns when the steps in progress are recorded, or after 10 s.
     pub async fn hand_back(&self) {
+        self.hand_back_within(HAND_BACK_TIME_MAX).await;
+    }
+
+    /// As [`Dispatcher::hand_back`], with another limit of time.
+    pub async fn hand_back_within(&self, limit: Duration) {
         self.0.is_stopping.send_replace(true);
-        if tiebeam_world::timeout(HAND_BACK_TIME_MAX, self.0.is_stopping.closed()).await.is_err() {
+        if tiebeam_world::timeout(limit, self.0.is_stopping.closed()).await.is_err() {
             let instances = self.0.is_stopping.receiver_count();
             tracing::warn!(instances, "steps of workflows have not ended in time, and will be repeated on other nodes");
         }

@@ -39,7 +39,7 @@ use tiebeam_actor::{Actor, Addr, ChildSpec, Ctx, ExitReason, Handler, Info};
 use tiebeam_log::Group;
 use tiebeam_resilience::Backoff;
 
-pub use self::remote::code_host;
+pub use self::remote::{code_host, spawn_code_host};
 use self::supervisor::{InstanceSupervisor, InstanceSupervisorArgs};
 use crate::partition::Partition;
 use crate::registry::Registry;

@@ -88,9 +88,9 @@ pub use definition::{DefinitionProblem, check_definition, parse_definition, plac
 #[doc(hidden)]
 pub use dispatcher::{Backlogs, Dispatcher, WaitReason};
 pub use dry_run::{DryRun, DryRunError, TaskOutcome};
-#[doc(hidden)]
-pub use engine::code_host;
 pub use engine::{Config, Engine, EngineArgs};
+#[doc(hidden)]
+pub use engine::{code_host, spawn_code_host};
 pub use event::{Event, RecordedEvent, StepId};
 pub use failure::Failure;
 #[doc(hidden)]
@@ -123,6 +123,8 @@ pub use signal::UnreadSignal;
 pub use statistics::{DefinitionStatistics, Durations, HourStatistics, Statistics};
 #[doc(hidden)]
 pub use stream_sink::{StreamId, StreamSink};
+#[doc(hidden)]
+pub use task::CODE_QUALIFIER;
 pub use task::{
     AWS_ARN_PREFIX, HTTP_INVOKE, HTTP_INVOKE_WITH_TOKEN, TaskCall, TaskError, TaskRunner, durable_method,
     graph_database, model_name,
@@ -131,6 +133,8 @@ pub use testkit::TestKit;
 pub use tiebeam_resilience::Backoff;
 #[doc(hidden)]
 pub use waiting::{WaitCause, Waiting};
+#[doc(hidden)]
+pub use wf::{ForeignWf, OpenTurn};
 pub use wf::{Step, StepCall, TypedStep, Undo, Wf};
 #[doc(hidden)]
 pub use window::{ProposalSize, ProposalWindow};

@@ -47,6 +47,10 @@ pub(crate) fn token_owner(token: &str) -> Option<&str> {
     token.rsplit_once('/').map(|(id, _)| id)
 }
 
+/// Stands in the place of a version if a task starts a workflow that is code, as in `refund:$CODE`. No alias can have
+/// this name.
+pub const CODE_QUALIFIER: &str = "$CODE";
+
 /// Returns the state machine that a task starts, with its version or alias if the task names one.
 pub(crate) fn child_machine(request: &TaskRequest) -> Option<(&str, Option<&str>)> {
     request.resource.name().strip_prefix(START_EXECUTION_PREFIX)?;

@@ -20,5 +20,5 @@ mod message;
 mod relay;
 
 pub(super) use self::host::CodeHost;
-pub use self::host::code_host;
+pub use self::host::{code_host, spawn_code_host};
 pub(super) use self::relay::Relay;

@@ -70,6 +70,10 @@ impl Code {
     pub(super) fn poll(&mut self, cx: &mut Context<'_>) -> Option<String> {
         let was_running = self.is_running();
         let mut stuck = self.poll_once(cx);
+        if self.run.is_in_turn() {
+            return None;
+        }
+
         if was_running && self.run.is_cancelled() {
             // The code has asked for all recorded steps that it knows. Even if it is stuck, those can be compensated.
             let run = Arc::clone(&self.run);
@@ -91,6 +95,7 @@ impl Code {
                     break self.run.state().halt(format!("code panicked: {}", tiebeam_world::panic_message(&*panic)));
                 }
                 Ok(Poll::Ready(())) => break self.abandon(),
+                Ok(Poll::Pending) if self.run.is_in_turn() => break,
                 Ok(Poll::Pending) if self.run.state().order.release_next() => {}
                 Ok(Poll::Pending) => break self.run.state().check_all_steps_claimed(),
             }
@@ -108,11 +113,8 @@ pub(crate) async fn replay(run: Arc<Run>, code: RunFuture) -> Option<String> {
             return Poll::Ready(Some(explain_timer(reason)));
         }
         let state = run.state();
-        if state.unclaimed == 0 || state.has_code_ended || state.is_in_step() {
-            Poll::Ready(None)
-        } else {
-            Poll::Pending
-        }
+        let has_caught_up = state.unclaimed == 0 || state.has_code_ended || state.is_in_step();
+        if has_caught_up && state.open_turns == 0 { Poll::Ready(None) } else { Poll::Pending }
     });
     let stuck = tiebeam_world::timeout(REPLAY_TIMEOUT, replayed).await.ok().flatten();
 

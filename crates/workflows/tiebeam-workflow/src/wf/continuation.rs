@@ -43,8 +43,12 @@ impl Wf {
     /// }
     /// ```
     pub async fn continue_as_new<T>(&self, input: &impl Serialize) -> T {
-        let requested =
-            json::encode(input).and_then(|input| self.request_next_run(input).map_err(|error| error.to_string()));
+        let input = json::encode(input).map_err(|why| format!("code can't continue as new: {why}"));
+        self.continue_with_json(self.or_halt(input).await).await
+    }
+
+    pub(super) async fn continue_with_json<T>(&self, input: Bytes) -> T {
+        let requested = self.request_next_run(input);
         self.or_halt(requested.map_err(|why| format!("code can't continue as new: {why}"))).await;
         std::future::pending().await
     }

@@ -31,10 +31,18 @@ pub(super) fn of<I: Serialize>(input: &I, place: &Location<'_>) -> Result<Bytes,
     of_encoded(&value::encode(&SortedSets(input))?, place)
 }
 
+/// As [`of`], for an input that is JSON, and a place such as `app.py:12`.
+pub(super) fn of_json(input: &str, place: &str) -> serde_json::Result<Bytes> {
+    Ok(arguments(serde_json::from_str(input)?, place))
+}
+
 fn of_encoded(input: &[u8], place: &Location<'_>) -> Result<Bytes, FingerprintError> {
-    let Digest(hash) = value::decode::<Digest>(input)?;
     let file = place.file().rsplit(['/', '\\']).next().unwrap_or_default();
-    Ok(format!("{PREFIX}{hash:016x} at {file}:{}", place.line()).into())
+    Ok(arguments(value::decode(input)?, &format!("{file}:{}", place.line())))
+}
+
+fn arguments(Digest(hash): Digest, place: &str) -> Bytes {
+    format!("{PREFIX}{hash:016x} at {place}").into()
 }
 
 /// Returns how the arguments that the code has `declared` for `step` contradict the `recorded` ones, if they do.

@@ -320,6 +320,11 @@ impl Run {
         state.cancelled.is_some() && !state.has_code_ended
     }
 
+    /// Returns whether the code computes in another process. It is pending then, but hasn't come to a wait.
+    pub(super) fn is_in_turn(&self) -> bool {
+        self.state().open_turns > 0
+    }
+
     /// Ends the instance because it was cancelled.
     pub(super) async fn finish_cancelled(&self) {
         let reason = self.state().cancelled.clone().unwrap_or_default();
@@ -450,6 +455,10 @@ impl Run {
     pub(super) fn next_record(&self, bytes_max: usize) -> Option<Record> {
         let now_ms = self.clock.now_ms();
         let mut state = self.state();
+        if state.open_turns > 0 {
+            // The steps that this turn asks for share a record with the outcome that led to them.
+            return None;
+        }
 
         let mut bytes = 0;
         let fits = |event: &&Event| {

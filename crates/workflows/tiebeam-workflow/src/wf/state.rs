@@ -109,6 +109,10 @@ pub(super) struct State {
     pub(super) is_recursive: bool,
     /// Whether the journal has steps that were taken in the order of a hash map.
     pub(super) is_in_hash_order: bool,
+    /// The questions that another process hasn't answered yet. While there is one, the code computes and doesn't wait.
+    pub(super) open_turns: u32,
+    /// Where code in another process has asked for its first new step, or else for its latest one.
+    pub(super) place: Option<String>,
 }
 
 /// A step that was started, in this run or before.
@@ -222,7 +226,11 @@ impl State {
         let patch = self.first_unclaimed_patch().filter(|_| self.halted.is_none());
         self.lacks_patch |= patch.is_some();
         let unknown = |name| format!("code changed: recorded patch {name}, code doesn't know it");
-        self.halted.get_or_insert_with(|| patch.map_or(reason, unknown));
+        let mut reason = patch.map_or(reason, unknown);
+        if let Some(place) = &self.place {
+            reason = format!("{reason}; the code is at {place}");
+        }
+        self.halted.get_or_insert(reason);
     }
 
     pub(super) fn push(&mut self, event: Event) -> u32 {

@@ -1,13 +1,14 @@
 //! Waits for a time or a signal. While the code only waits, no node keeps its instance in memory.
 
-use std::future::poll_fn;
+use std::future::{poll_fn, ready};
 use std::panic::Location;
 use std::pin::pin;
 use std::task::Poll;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
-use futures::future::{Either, select};
+use futures::FutureExt as _;
+use futures::future::{BoxFuture, Either, select};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tiebeam_wire::codec;
@@ -23,6 +24,9 @@ use crate::retry::StepError;
 use crate::signal::{DROPPED_PREFIX, SIGNAL_PREFIX};
 use crate::timer::time_between;
 use crate::typed::{Query, Signal, json};
+
+/// Returns why the code can't read the payload of a signal, if it can't.
+pub(super) type SignalCheck<'a> = dyn Fn(Bytes) -> BoxFuture<'a, Option<String>> + Send + Sync + 'a;
 
 /// Registers a wait until it is dropped.
 struct Waiting<'a> {
@@ -93,6 +97,10 @@ impl Wf {
         let until_ms = i64::try_from(nanos.div_ceil(1_000_000)).unwrap_or(i64::MAX);
         // With nanoseconds, even the immediate replay of a test notices a time from the system's clock.
         let args = self.or_halt(fingerprint::of(&nanos, place).map_err(|error| error.to_string())).await;
+        self.sleep_until_ms(until_ms, args).await;
+    }
+
+    pub(super) async fn sleep_until_ms(&self, until_ms: i64, args: Bytes) {
         if let Ok((step, ticket)) = self.wait("sleep until".to_owned(), args).await {
             self.wait_for_time(step, ticket, until_ms).await;
         }
@@ -164,25 +172,33 @@ impl Wf {
 
     /// Waits for the first signal called `name` whose payload `read` accepts.
     async fn read_signal<T>(&self, name: &str, read: fn(&Bytes) -> Result<T, json::DecodeError>) -> T {
+        // The value is read twice, since it may not be `Send`.
+        let check = |payload: Bytes| ready(read(&payload).err().map(|why| why.to_string())).boxed();
+        let payload = self.take_signal(name, &check).await;
+
+        let why = match read(&payload) {
+            Ok(value) => return value,
+            Err(why) => why,
+        };
+        self.run.halt(format!("recorded result of signal {name} doesn't fit the code: {why}")).await
+    }
+
+    /// Returns the recorded payload of this wait, or else that of the first signal called `name` that passes `check`.
+    pub(super) async fn take_signal(&self, name: &str, check: &SignalCheck<'_>) -> Bytes {
         let run = &*self.run;
         let (step, ticket) = match self.wait(format!("{SIGNAL_PREFIX}{name}"), Bytes::new()).await {
             Ok(open) => open,
-            Err(payload) => {
-                let read = read(&payload)
-                    .map_err(|why| format!("recorded result of signal {name} doesn't fit the code: {why}"));
-                return self.or_halt(read).await;
-            }
+            Err(recorded) => return recorded,
         };
 
-        // The value is read twice, since it may not be `Send`.
-        if let Some(payload) = run.inherited_payload(&step).filter(|payload| read(payload).is_ok()) {
+        if let Some(payload) = run.inherited_payload(&step)
+            && check(payload.clone()).await.is_none()
+        {
             run.wait_until_caught_up(ticket).await;
             run.wait_for_turn(&step, Origin::ThisRun).await;
-            if let Ok(value) = read(&payload) {
-                tracing::debug!(instance = run.id(), %step, "wait ends with the signal of the replaced instance");
-                run.record_completion(step, 1, codec::encode(RESULT_VERSION, &payload).into());
-                return value;
-            }
+            tracing::debug!(instance = run.id(), %step, "wait ends with the signal of the replaced instance");
+            run.record_completion(step, 1, codec::encode(RESULT_VERSION, &payload).into());
+            return payload;
         }
 
         let _waiting = Waiting::new(run, step.clone(), Wait::Signal(name.to_owned()));
@@ -204,19 +220,13 @@ impl Wf {
             let Some((number, payload)) = run.state().find_signal(name) else { continue };
 
             let attempt = run.state().steps.get(&step).map_or(0, |wait| wait.failures.count).saturating_add(1);
-            let value = read(&payload);
-            match &value {
-                Ok(_) => run.record_completion(step.clone(), attempt, codec::encode(RESULT_VERSION, &payload).into()),
-                Err(why) => {
-                    let error = StepError::Permanent(format!("{DROPPED_PREFIX}{why}"));
-                    run.record_failure(&step, attempt, &error, false);
-                }
-            }
-
+            let Some(why) = check(payload.clone()).await else {
+                run.record_completion(step, attempt, codec::encode(RESULT_VERSION, &payload).into());
+                run.state().take_message(number);
+                return payload;
+            };
+            run.record_failure(&step, attempt, &StepError::Permanent(format!("{DROPPED_PREFIX}{why}")), false);
             run.state().take_message(number);
-            if let Ok(value) = value {
-                return value;
-            }
         }
     }
 

@@ -16,7 +16,7 @@ use crate::failure_notice::HANDLER_ATTRIBUTE;
 use crate::limits::CAUSE_BYTES_MAX;
 use crate::published::{PublishedVersions, Selection};
 use crate::query::{InstanceDetails, Status};
-use crate::task::{AWS_ARN_PREFIX, START_EXECUTION_PREFIX, TaskError, child_id, child_machine};
+use crate::task::{AWS_ARN_PREFIX, CODE_QUALIFIER, START_EXECUTION_PREFIX, TaskError, child_id, child_machine};
 
 /// The child workflow that a task starts.
 pub(super) struct Child {
@@ -70,9 +70,14 @@ impl Child {
             None => "{}".to_owned(),
         };
 
+        let (workflow, qualifier) = match qualifier {
+            Some(CODE_QUALIFIER) => (ChildWorkflow::registered(machine, input), None),
+            _ => (ChildWorkflow::deployed(machine, input), qualifier),
+        };
+
         Ok(Self {
             id,
-            workflow: ChildWorkflow::deployed(machine, input),
+            workflow,
             qualified: qualifier.map(|qualifier| (machine.to_owned(), qualifier.to_owned())),
             is_named: field("Name").and_then(Value::as_str).is_some(),
             earlier: None,

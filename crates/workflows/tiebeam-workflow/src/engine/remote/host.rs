@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use tiebeam_actor::{Actor, ChildSpec, Ctx, ExitReason, Handler, MessageTable, Pid};
+use tiebeam_actor::{Actor, ChildSpec, Ctx, ExitReason, Handler, MessageTable, Pid, System};
 use tiebeam_cluster::Cluster;
 
 use super::hosted::{HostedInstance, HostedInstanceArgs};
@@ -19,6 +19,15 @@ pub fn code_host(id: &str, registry: Arc<Registry>) -> Option<ChildSpec> {
     registry.names().next()?;
     let cluster = registry.dispatcher().cluster()?.clone();
     Some(ChildSpec::actor::<CodeHost>(id, (cluster, registry)))
+}
+
+/// Starts such an actor without a supervisor, for code that lasts as long as the connection to another process.
+///
+/// # Errors
+/// If the dispatcher of `registry` has no cluster, or the node stops.
+pub async fn spawn_code_host(system: &System, registry: Arc<Registry>) -> Result<Pid, ExitReason> {
+    let cluster = registry.dispatcher().cluster().ok_or(ExitReason::Ignore)?.clone();
+    Ok(system.spawn::<CodeHost>((cluster, registry)).await?.pid())
 }
 
 pub(in crate::engine) struct CodeHost {

@@ -129,24 +129,33 @@ impl<R: Replica> InstanceSupervisor<R> {
         }
     }
 
-    /// Returns the nodes that have the code of a definition, this one first.
+    /// Returns the places that have the code of a definition, this node's own code first.
     fn placements(&self, key: &QueueKey) -> Vec<Placement> {
         if !key.is_code {
             return vec![Placement::Here];
         }
         let registry = &self.shared.registry;
         let hosts = registry.dispatcher().hosts().map(|scope| scope.group::<CodeHost>(&*key.definition).members());
-        let others = hosts.into_iter().flatten().filter(|host| !host.is_local()).map(Placement::Host);
-        registry.find(&key.definition).map(|_| Placement::Here).into_iter().chain(others).collect()
+        let own_code = registry.find(&key.definition).map(|_| Placement::Here);
+
+        // A local host either has this node's own code, or stands for a program beside the node.
+        let has_own_code = own_code.is_some();
+        let others = hosts.into_iter().flatten().filter(|host| !(has_own_code && host.is_local()));
+        own_code.into_iter().chain(others.map(Placement::Host)).collect()
     }
 
-    /// Returns a function that tells whether another node than that of `host` offers a workflow.
-    fn watch_other_hosts(&self, key: &QueueKey, host: Pid) -> Box<dyn Fn() -> bool + Send + Sync> {
+    /// Returns a function that tells whether a workflow has other code than that at `placement`.
+    fn watch_other_hosts(&self, key: &QueueKey, placement: &Placement) -> Box<dyn Fn() -> bool + Send + Sync> {
         let dispatcher = self.shared.registry.dispatcher().clone();
         let name = Arc::clone(&key.definition);
+        let own_host = match placement {
+            Placement::Here => None,
+            Placement::Host(host) => Some(host.pid()),
+        };
+
         Box::new(move || {
             let hosts = dispatcher.hosts().map(|scope| scope.group::<CodeHost>(&*name).members());
-            hosts.into_iter().flatten().any(|other| other.pid().node != host.node)
+            hosts.into_iter().flatten().any(|other| own_host.map_or(!other.is_local(), |own| other.pid() != own))
         })
     }
 
@@ -174,7 +183,7 @@ impl<R: Replica> InstanceSupervisor<R> {
                 "instance continues from its journal"
             );
         }
-        let has_other_hosts = self.watch_other_hosts(&slot.key, host);
+        let has_other_hosts = self.watch_other_hosts(&slot.key, &placement);
         let mismatch = Arc::new(Mismatch::new(has_alternative, host, slot.unreadable.clone(), has_other_hosts));
         let (sender, inbox) = watch::channel(load.inbox.clone());
         let replica = self.shared.replica.clone();
