@@ -83,12 +83,10 @@ impl Provider for RouteProvider {
             let hint = "change or prune the other route in an earlier run";
             check_change(&spec, &routes).map_err(|problem| Problem::conflict(format!("{problem}; hint: {hint}")))?;
 
-            // The plan may still create the other targets, and a deployed node may bring the code of a workflow.
+            // The plan may still create the other targets, and a deployment may bring the code of a workflow.
             let is_known_now = match spec.to {
                 RouteTarget::Webhook(_) => true,
-                RouteTarget::WorkflowCode(_) => {
-                    draft.planned.of("deployments").values().all(|deployment| deployment["process"]["node"] != true)
-                }
+                RouteTarget::WorkflowCode(_) => !draft.planned.of("deployments").values().any(has_code),
                 _ => false,
             };
             if is_known_now && !spec.paused {
@@ -175,6 +173,11 @@ fn required_targets(target: &RouteTarget) -> Vec<Reference> {
         }
         _ => Vec::new(),
     }
+}
+
+/// Returns whether the instances of a deployment may offer workflows.
+fn has_code(deployment: &Value) -> bool {
+    deployment["process"]["node"] == true || deployment["process"]["code"] == true
 }
 
 /// Returns the reference to a target that needn't be a declared resource.

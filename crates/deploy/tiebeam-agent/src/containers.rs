@@ -72,6 +72,7 @@ pub(crate) async fn launch(
                 pid,
                 backend: address.map_or_else(Backend::none, |address| backend(&running.spec, address)),
                 listens_at: address.filter(|_| running.spec.tcp.is_some()),
+                code: None,
                 background: None,
             })
         }

@@ -8,6 +8,7 @@ use tiebeam_deployments::{Allowed, AssignmentId};
 use tiebeam_durable::DurableActors;
 use tiebeam_gateway::Gateway;
 use tiebeam_resources::process;
+use tiebeam_sdk_host::Engines;
 use tiebeam_subsystem::Context;
 use tiebeam_topics::Topics;
 use tiebeam_wire::Instant;
@@ -44,6 +45,8 @@ pub struct Clients {
     pub topics: Topics,
     /// Takes their calls of durable actors.
     pub durable_actors: DurableActors,
+    /// Run the durable actors and workflows of programs.
+    pub engines: Engines,
 }
 
 /// The Docker Engine of a node.

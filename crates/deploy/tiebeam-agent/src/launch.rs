@@ -12,6 +12,7 @@ use tiebeam_gateway::Backend;
 use tiebeam_ports::PortObserver;
 use tiebeam_world::TaskGuard;
 
+use crate::code::OfferedCode;
 use crate::error::PrepareError;
 use crate::handover;
 use crate::instance::Instance;
@@ -37,6 +38,8 @@ pub(crate) struct Started {
     pub(crate) backend: Backend,
     /// Where a program or a container for TCP must accept connections.
     pub(crate) listens_at: Option<SocketAddr>,
+    /// The durable actors and workflows of a program.
+    pub(crate) code: Option<OfferedCode>,
     /// Work that lasts as long as the instance, such as the upgrades of a module.
     #[expect(dead_code, reason = "dropping it ends the work")]
     pub(crate) background: Option<TaskGuard>,
@@ -55,7 +58,7 @@ impl Launch {
             async move {
                 let pid = handover::start(&instance, starter, &offer, args).await?;
                 let backend = instance.host.clients.gateway.actor_backend(&offer, pid);
-                Ok(Started { pid, backend, listens_at: None, background: None })
+                Ok(Started { pid, backend, listens_at: None, code: None, background: None })
             }
             .boxed()
         };

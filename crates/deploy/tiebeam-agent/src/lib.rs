@@ -23,6 +23,7 @@ mod assignment_file;
 mod assignments;
 mod cgroup;
 mod check;
+mod code;
 #[cfg(feature = "docker")]
 mod containers;
 mod crashes;

@@ -40,7 +40,7 @@ pub(crate) async fn launch(
             let upgrader = Upgrader::new(instance, group, release, args, backend.clone()).await?;
             let upgrades = Box::pin(upgrader.run()).in_current_span();
             let background = Some(tiebeam_world::spawn("agent.module", upgrades).into_guard());
-            Ok(Started { pid, backend, listens_at: None, background })
+            Ok(Started { pid, backend, listens_at: None, code: None, background })
         }
         .boxed()
     };

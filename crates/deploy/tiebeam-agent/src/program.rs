@@ -11,7 +11,9 @@ use tiebeam_api::deployment::{ProgramSpec, Protocol};
 use tiebeam_gateway::{Backend, Failure};
 use tiebeam_ports::{Port, PortClient as _, PortConfig, PortError, PortObserver};
 use tiebeam_resources::CpuMeter;
+use tiebeam_sdk_host::Listener;
 
+use crate::code;
 use crate::error::PrepareError;
 use crate::host::Host;
 use crate::instance::Instance;
@@ -26,7 +28,7 @@ const CPU_INTERVAL: Duration = Duration::from_secs(1);
 
 /// `deadline` is that of the lease of an exclusive instance.
 pub(crate) fn launch(
-    instance: &Instance,
+    instance: &Arc<Instance>,
     program: &ProgramSpec,
     setup: &ProgramSetup,
     variables: &Variables,
@@ -34,24 +36,32 @@ pub(crate) fn launch(
 ) -> Result<Launch, PrepareError> {
     let listens_at = instance.spec.has_port().then(free_address).transpose();
     let listens_at = listens_at.map_err(PrepareError::NoPort)?;
+    let listener = instance.spec.process.code.then(Listener::bind).transpose().map_err(PrepareError::NoPort)?;
 
     let observer = PortObserver::new();
-    let mut config = config(instance, program, setup, variables, listens_at).observer(observer.clone());
+    let mut config =
+        config(instance, program, setup, variables, listens_at, listener.as_ref()).observer(observer.clone());
     if let Some(deadline) = deadline {
         config = config.kill_at(deadline);
     }
 
     let server = listens_at.map(|address| launch::backend(&instance.spec, address));
     let takes_calls = instance.spec.serves_messages();
+    let starting = Arc::clone(instance);
     let start = move |starter: Starter| {
         async move {
             let port = starter.spawn::<Port>(config).await?;
+            let code = match listener {
+                Some(listener) => Some(code::offer(&starting, listener, port.clone()).await?),
+                None => None,
+            };
+
             let backend = match server {
                 Some(server) => server,
                 None if takes_calls => calls(port.clone()),
                 None => Backend::none(),
             };
-            Ok(Started { pid: port.pid(), backend, listens_at, background: None })
+            Ok(Started { pid: port.pid(), backend, listens_at, code, background: None })
         }
         .boxed()
     };
@@ -66,6 +76,7 @@ fn config(
     setup: &ProgramSetup,
     variables: &Variables,
     listens_at: Option<SocketAddr>,
+    listener: Option<&Listener>,
 ) -> PortConfig {
     let port = listens_at.map(|address| address.port().to_string());
     let with_paths = |text: &String| setup.with_paths(&instance.spec, text);
@@ -97,6 +108,9 @@ fn config(
     }
 
     config = setup.configure(&instance.spec, config);
+    if let Some(listener) = listener {
+        config = code::configure(config, listener);
+    }
     for (name, value) in variables.environment() {
         // Secrets stay as they are.
         config = config.env(name, instance.spec.env.get(name).map(with_paths).map_or(value, with_port));

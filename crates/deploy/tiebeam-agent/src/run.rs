@@ -216,7 +216,7 @@ async fn start_and_serve(
         }
         never = measure => match never {},
     };
-    stop(instance, started.pid, endpoint.into_inner().unwrap_or_else(std::sync::PoisonError::into_inner)).await;
+    stop(instance, &started, endpoint.into_inner().unwrap_or_else(std::sync::PoisonError::into_inner)).await;
     result
 }
 
@@ -326,7 +326,8 @@ async fn check_unless_busy(
 }
 
 /// Lets the instance finish its calls, and then gives it `stop_timeout` to end.
-async fn stop(instance: &Instance, pid: Pid, mut endpoint: Endpoint) {
+async fn stop(instance: &Instance, started: &Started, mut endpoint: Endpoint) {
+    let pid = started.pid;
     let system = &instance.host.context.system;
     let stop_timeout = instance.stop_timeout();
     let (deregistration, cleanup) = if instance.spec.runs_actors() {
@@ -341,6 +342,9 @@ async fn stop(instance: &Instance, pid: Pid, mut endpoint: Endpoint) {
     tracing::debug!(%instance, ?stop_timeout, "instance gets no more calls, and ends after the running ones");
     let finishing_calls = instance.finishing_calls.lock().await;
     join(drain::finish_calls(instance, &mut endpoint), sleep(deregistration.min(stop_timeout))).await;
+    if let Some(code) = &started.code {
+        code.session.hand_back(stop_timeout).await;
+    }
     drop(finishing_calls);
 
     handover::leave_state(instance, pid).await;

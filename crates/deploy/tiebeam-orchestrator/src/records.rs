@@ -283,6 +283,10 @@ pub(crate) fn check_version(spec: &ServiceSpec, version: ClusterVersion) -> Resu
             "the table [{table}] of {} needs cluster version 4; hint: tiebeam upgrade finalize",
             spec.name
         ))),
+        _ if spec.process.code && version < ClusterVersion::V5 => Err(Problem::conflict(format!(
+            "process.code of {} needs cluster version 5; hint: tiebeam upgrade finalize",
+            spec.name
+        ))),
         _ => Ok(()),
     }
 }
@@ -312,5 +316,13 @@ mod tests {
         spec.data = Some(DataSpec::default());
         assert!(check_version(&spec, ClusterVersion::V3).unwrap_err().to_string().contains("[data]"));
         assert!(check_version(&spec, ClusterVersion::V4).is_ok());
+    }
+
+    #[test]
+    fn program_with_code_needs_cluster_version_5() {
+        let mut spec = ServiceSpec::default();
+        spec.process.code = true;
+        assert!(check_version(&spec, ClusterVersion::V4).unwrap_err().to_string().contains("process.code"));
+        assert!(check_version(&spec, ClusterVersion::V5).is_ok());
     }
 }

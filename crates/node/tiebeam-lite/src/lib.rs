@@ -151,6 +151,9 @@ enum Command {
     /// Inspect the data of a stopped node, or set it aside.
     #[command(subcommand)]
     Storage(StorageCommand),
+    /// Run the engines for the tests of a program in another language. Its SDK starts this.
+    #[command(hide = true)]
+    TestKit,
     /// List and cancel the background tasks of programs.
     Task(task::TaskArgs),
     #[command(flatten)]
@@ -169,7 +172,7 @@ impl Command {
             #[cfg(feature = "demo")]
             Self::Demo(_) => false,
             Self::Dev(_) | Self::Ca(_) | Self::Completions { .. } => false,
-            Self::Context(_) | Self::New(_) => false,
+            Self::Context(_) | Self::New(_) | Self::TestKit => false,
             Self::Audit(args) => args.asks_node(),
             Self::Proxy(_) | Self::Storage(_) | Self::Access(_) => false,
             Self::Cluster(args) => args.asks_node(),
@@ -250,6 +253,7 @@ fn run(command: Command) -> Result<ExitCode> {
         Command::Kv(args) => return kv::run(args),
         Command::Logs(args) => return logs::run(args),
         Command::Task(args) => return task::run(args),
+        Command::TestKit => tiebeam_sdk_host::kit::run()?,
         Command::Metrics(args) => return metrics::run(args),
         Command::Proxy(args) => proxy::run(&args)?,
         Command::Pipeline(args) => return pipeline::run(args),

@@ -204,6 +204,8 @@ impl Subsystems {
             tracing::debug!("stop: waiting until other nodes run the instances of deployments");
             agent.hand_over().await;
         }
+        #[cfg(feature = "node")]
+        self.whole.sdk_host.hand_back().await;
 
         #[cfg(feature = "durable")]
         tracing::debug!("stop: handing back the running workflows");

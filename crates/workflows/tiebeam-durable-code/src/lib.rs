@@ -10,6 +10,7 @@
 
 pub mod actor;
 mod check;
+pub mod described;
 pub mod effects;
 pub mod error;
 #[doc(hidden)]

@@ -7,7 +7,9 @@ use std::time::Duration;
 
 use futures::future::{BoxFuture, join_all};
 use serde::{Deserialize, Serialize};
-use tiebeam_actor::{Actor, Addr, ChildSpec, Ctx, Deferred, ExitReason, Handler, MessageTable, Pid, ReplyTo, Starter};
+use tiebeam_actor::{
+    Actor, Addr, ChildSpec, Ctx, Deferred, ExitReason, Handler, MessageTable, Pid, ReplyTo, Starter, System,
+};
 use tiebeam_cluster::Cluster;
 use tiebeam_wire::ClusterVersion;
 
@@ -57,7 +59,7 @@ impl Codes {
 #[must_use]
 pub fn code_host(id: &str, cluster: &Cluster, codes: &Codes) -> Option<ChildSpec> {
     let kinds = Vec::from_iter(codes.0.keys().map(|kind| (*kind).to_owned()));
-    let exposed = codes.0.values().filter(|code| code.is_exposed()).map(DurableCode::kind).collect();
+    let exposed = codes.0.values().filter(|code| code.is_exposed()).map(|code| code.kind().to_owned()).collect();
     let codes = codes.clone();
     let http_methods = codes.0.values().flat_map(DurableCode::http_methods).collect();
     let run = move |jobs: Vec<Job>| -> BoxFuture<'static, _> {
@@ -71,7 +73,7 @@ pub fn code_host(id: &str, cluster: &Cluster, codes: &Codes) -> Option<ChildSpec
         Box::pin(async move { jobs.into_iter().map_while(run).collect() })
     };
     let code = HostedCode { kinds, http_methods, run: Arc::new(run) };
-    (!code.kinds.is_empty()).then(|| ChildSpec::actor::<DurableHost>(id, (cluster.clone(), code, exposed)))
+    (!code.kinds.is_empty()).then(|| ChildSpec::actor::<DurableHost>(id, (Some(cluster.clone()), code, exposed)))
 }
 
 /// Runs the first jobs of a list, and returns their outcomes.
@@ -81,7 +83,7 @@ pub type RunJobsFn = Arc<dyn Fn(Vec<Job>) -> BoxFuture<'static, Vec<Outcome>> + 
 /// The code that a host offers.
 #[derive(Clone)]
 #[doc(hidden)]
-#[expect(clippy::exhaustive_structs, reason = "only the agent builds it, and must give each part")]
+#[expect(clippy::exhaustive_structs, reason = "only its hosts build it, and must give each part")]
 pub struct HostedCode {
     pub kinds: Vec<String>,
     pub http_methods: Vec<HttpMethod>,
@@ -94,7 +96,15 @@ impl HostedCode {
     /// # Errors
     /// If it can't be registered.
     pub fn start(self, starter: Starter, cluster: Cluster) -> BoxFuture<'static, Result<Pid, ExitReason>> {
-        Box::pin(async move { Ok(starter.spawn::<DurableHost>((cluster, self, Vec::new())).await?.pid()) })
+        Box::pin(async move { Ok(starter.spawn::<DurableHost>((Some(cluster), self, Vec::new())).await?.pid()) })
+    }
+
+    /// As [`HostedCode::start`], without a supervisor. Browsers reach the kinds in `exposed`.
+    ///
+    /// # Errors
+    /// If it can't be registered.
+    pub async fn spawn(self, system: &System, cluster: Cluster, exposed: Vec<String>) -> Result<Pid, ExitReason> {
+        Ok(system.spawn::<DurableHost>((Some(cluster), self, exposed)).await?.pid())
     }
 }
 
@@ -142,7 +152,8 @@ pub fn is_exposed(cluster: &Cluster, kind: &str) -> Option<bool> {
 }
 
 pub(crate) struct DurableHost {
-    cluster: Cluster,
+    /// `None` in a test kit.
+    cluster: Option<Cluster>,
     code: HostedCode,
 }
 
@@ -156,14 +167,16 @@ pub(crate) struct RunJobs(pub(crate) Vec<Job>);
 
 impl Actor for DurableHost {
     /// With the kinds that it exposes.
-    type Args = (Cluster, HostedCode, Vec<&'static str>);
+    type Args = (Option<Cluster>, HostedCode, Vec<String>);
 
     async fn init((cluster, code, exposed): Self::Args, ctx: &mut Ctx<Self>) -> Result<Self, ExitReason> {
-        for kind in exposed {
-            cluster.groups().scope(EXPOSED_SCOPE).group::<Self>(kind).join(&ctx.addr()).map_err(ExitReason::other)?;
-        }
-        for kind in &code.kinds {
-            cluster.groups().scope(SCOPE).group::<Self>(kind.as_str()).join(&ctx.addr()).map_err(ExitReason::other)?;
+        if let Some(cluster) = &cluster {
+            for (scope, kinds) in [(EXPOSED_SCOPE, &exposed), (SCOPE, &code.kinds)] {
+                for kind in kinds {
+                    let group = cluster.groups().scope(scope).group::<Self>(kind.as_str());
+                    group.join(&ctx.addr()).map_err(ExitReason::other)?;
+                }
+            }
         }
         Ok(Self { cluster, code })
     }
@@ -198,7 +211,7 @@ impl Deferred<RunJobs> for DurableHost {
         ctx.spawn_task(async move {
             let mut outcomes = running.await;
             // Nobody can follow yet, and an engine of an earlier release couldn't read the outcome.
-            if cluster.version() < ClusterVersion::V5 {
+            if cluster.is_some_and(|cluster| cluster.version() < ClusterVersion::V5) {
                 for step in outcomes.iter_mut().flat_map(|outcome| &mut outcome.steps) {
                     step.take_notices();
                 }

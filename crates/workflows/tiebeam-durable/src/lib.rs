@@ -76,6 +76,8 @@ pub use services::OpenProducer;
 #[doc(hidden)]
 pub use task::run_task;
 pub use testkit::DurableTestKit;
+#[doc(hidden)]
+pub use testkit::restart_with_hosted;
 pub use tiebeam_durable_code::limits;
 use tiebeam_durable_code::{actor, effects, error, job, json, runner, tx};
 pub use tiebeam_views::durable::{

@@ -34,6 +34,8 @@ pub(crate) enum Topics {
 pub(crate) struct Shared {
     /// `None` in a test kit.
     pub(crate) cluster: Option<Cluster>,
+    /// The hosts of a test kit, by kind.
+    pub(crate) kit_hosts: BTreeMap<String, Addr<DurableHost>>,
     pub(crate) distances: Distances,
     pub(crate) codes: Codes,
     pub(crate) client: DurableActors,
@@ -70,6 +72,7 @@ impl Shared {
     pub(crate) fn new(codes: Codes, client: DurableActors, workflows: Workflows, topics: Topics) -> Self {
         Self {
             cluster: None,
+            kit_hosts: BTreeMap::new(),
             distances: Distances::default(),
             codes,
             client,
@@ -85,7 +88,10 @@ impl Shared {
     }
 
     pub(crate) fn hosts_of(&self, kind: &str) -> Vec<Addr<DurableHost>> {
-        self.cluster.as_ref().map(|cluster| hosts_of(cluster, kind)).unwrap_or_default()
+        match &self.cluster {
+            Some(cluster) => hosts_of(cluster, kind),
+            None => self.kit_hosts.get(kind).cloned().into_iter().collect(),
+        }
     }
 
     pub(crate) fn distance_of(&self, node: NodeId) -> Distance {

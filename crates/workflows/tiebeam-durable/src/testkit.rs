@@ -1,11 +1,13 @@
 //! Tests durable actors and workflows together, without nodes and without waiting.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
+use tiebeam_actor::{Addr, ExitReason, System};
 use tiebeam_states::value::Value;
 use tiebeam_workflow::{Registry, TaskCall, TaskError, TaskRunner, TestKit, durable_method, set_stream_sink};
 use tiebeam_world::{TaskGuard, lock};
@@ -16,7 +18,7 @@ use crate::client::call::Actors;
 use crate::client::follow::{Follow, follow_workflow};
 use crate::effects::Publication;
 use crate::engine::run_in_memory;
-use crate::host::Codes;
+use crate::host::{Codes, DurableHost, HostedCode};
 use crate::limits::PARTITIONS;
 use crate::replica::{MemoryLog, Replica};
 use crate::runner::DurableCode;
@@ -32,6 +34,7 @@ pub struct DurableTestKit {
     workflows: TestKit,
     actors: DurableActors,
     codes: Codes,
+    hosts: BTreeMap<String, Addr<DurableHost>>,
     logs: Vec<Arc<MemoryLog>>,
     records: MemoryRecords,
     engines: Vec<TaskGuard>,
@@ -48,7 +51,10 @@ impl DurableTestKit {
         let actors = DurableActors::in_memory(logs.clone());
         let workflows = TestKit::start(with_streams(registry(actors.clone()), &actors)).await;
         workflows.set_actor_runner(Arc::new(ActorTasks(actors.clone())));
-        let mut kit = Self { workflows, actors, codes, logs, records: MemoryRecords::default(), engines: Vec::new() };
+
+        let hosts = BTreeMap::new();
+        let records = MemoryRecords::default();
+        let mut kit = Self { workflows, actors, codes, hosts, logs, records, engines: Vec::new() };
         kit.start_engines();
         kit
     }
@@ -97,7 +103,9 @@ impl DurableTestKit {
     fn start_engines(&mut self) {
         let topics = Topics::Memory(Arc::clone(&self.records));
         let workflows = self.workflows.workflows().clone();
-        let shared = Arc::new(Shared::new(self.codes.clone(), self.actors.clone(), workflows, topics));
+        let shared = Shared::new(self.codes.clone(), self.actors.clone(), workflows, topics);
+        let shared = Arc::new(Shared { kit_hosts: self.hosts.clone(), ..shared });
+
         for (partition, log) in (0..).zip(&self.logs) {
             let replica = Replica::Memory(Arc::clone(log), self.workflows.clock());
             let engine = tiebeam_world::spawn("durable.engine", run_in_memory(Arc::clone(&shared), partition, replica));
@@ -123,6 +131,23 @@ impl fmt::Debug for DurableTestKit {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("DurableTestKit").field("workflows", &self.workflows).finish_non_exhaustive()
     }
+}
+
+/// As [`DurableTestKit::restart_with`], for durable actors whose code is in another process. Its host runs in `system`.
+///
+/// # Errors
+/// If `system` has stopped.
+pub async fn restart_with_hosted(
+    kit: &mut DurableTestKit,
+    system: &System,
+    code: HostedCode,
+    registry: Registry,
+) -> Result<(), ExitReason> {
+    let kinds = code.kinds.clone();
+    let host = system.spawn::<DurableHost>((None, code, Vec::new())).await?;
+    kit.hosts = kinds.into_iter().map(|kind| (kind, host.clone())).collect();
+    kit.restart_with(&[], |_| registry).await;
+    Ok(())
 }
 
 fn with_streams(mut registry: Registry, actors: &DurableActors) -> Registry {

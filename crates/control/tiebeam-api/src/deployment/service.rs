@@ -167,6 +167,9 @@ pub struct ProcessSpec {
     /// Whether it is a Tiebeam node, which gets an identity in this cluster.
     #[serde(skip_serializing_if = "is_default")]
     pub node: bool,
+    /// Whether it has durable actors or workflows, for which it connects to its node. Needs cluster version 5.
+    #[serde(skip_serializing_if = "is_default")]
+    pub code: bool,
 }
 
 /// The processes of a program that get SIGTERM.

@@ -107,6 +107,7 @@ impl ServiceSpec {
         }
         let is_conflict = self.process.node && self.serves_messages();
         require!(!is_conflict, "process.node", "it needs program.protocol = \"none\" or \"http\"");
+        require!(!(self.process.node && self.process.code), "process.code", "a node offers its code itself");
         Ok(())
     }
 

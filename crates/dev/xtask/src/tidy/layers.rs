@@ -69,7 +69,7 @@ const WRAPPERS: [(&str, &str); 6] = [
 ];
 /// Crates that may use a wrapped library all the same: the clients of other systems and the listener for Kafka's
 /// clients are configured with types of rustls, and some subsystems add routes to the admin server.
-const WRAPPER_EXCEPTIONS: [(&str, &str); 14] = [
+const WRAPPER_EXCEPTIONS: [(&str, &str); 15] = [
     // Only in its example of a chat.
     ("axum", "tiebeam"),
     ("axum", "tiebeam-dashboard"),
@@ -77,6 +77,7 @@ const WRAPPER_EXCEPTIONS: [(&str, &str); 14] = [
     ("axum", "tiebeam-gateway"),
     ("axum", "tiebeam-model-host"),
     ("axum", "tiebeam-schema-registry"),
+    ("axum", "tiebeam-sdk-host"),
     ("axum", "tiebeam-step-functions"),
     ("axum", "tiebeam-topic-host"),
     ("axum", "tiebeam-workflow-host"),

@@ -12,6 +12,7 @@ use tiebeam_http::AllowedHosts;
 use tiebeam_model_host::{ModelHost, Serving};
 use tiebeam_orchestrator::Orchestrator;
 use tiebeam_router::Router;
+use tiebeam_sdk_host::{Engines, SdkHost};
 use tiebeam_subsystem::Subsystem;
 use tiebeam_topic_host::EventBackup;
 use tiebeam_topics::internal::Owner;
@@ -33,6 +34,7 @@ use crate::handle::Handle;
 pub(crate) struct WholeParts {
     /// `None` if the node runs no instances of deployments.
     pub(crate) agent: Option<Agent>,
+    pub(crate) sdk_host: SdkHost,
     /// The address for Kafka's clients, if they can connect.
     pub(crate) kafka: Option<SocketAddr>,
     /// `None` if the node has no listener for services.
@@ -69,11 +71,13 @@ pub(super) fn add_after_apps(
     audit: &Arc<AuditEvents>,
 ) -> WholeParts {
     let Setup { config, handle, replicas, is_simulated, listeners, running, .. } = setup;
-    let mut parts = WholeParts { agent: None, kafka: None, listener: None };
+    let engines = engines(handle);
+    let mut parts = WholeParts { agent: None, sdk_host: SdkHost::new(engines.clone()), kafka: None, listener: None };
 
+    all.push(Box::new(parts.sdk_host.clone()));
     all.push(Box::new(Orchestrator::new(&handle.context, replicas, handle.topics().clone())));
     if !is_simulated && config.runs_instances() {
-        let agent = agent(config, handle);
+        let agent = agent(config, handle, engines);
         agent.set_node_template(crate::hosted::template(running.clone(), handle.cluster().clone()));
         parts.agent = Some(agent.clone());
         all.push(Box::new(agent));
@@ -153,11 +157,16 @@ fn backups(config: &Config, handle: &Handle, others: &[Box<dyn Subsystem>]) -> B
     Backups::new(&config.backup, &handle.context, sources)
 }
 
-fn agent(config: &Config, handle: &Handle) -> Agent {
+fn engines(handle: &Handle) -> Engines {
+    let system = handle.context.system.clone();
+    Engines::new(system, handle.cluster().clone(), handle.workflows().clone(), handle.durable_actors().clone())
+}
+
+fn agent(config: &Config, handle: &Handle, engines: Engines) -> Agent {
     let node = &config.node;
     let node = NodeDescription { dir: node.dir.clone(), zone: node.zone.clone(), labels: node.labels.clone() };
     let gateway = handle.deployments().clone();
     let topics = handle.topics().clone();
-    let clients = Clients { gateway, topics, durable_actors: handle.durable_actors().clone() };
+    let clients = Clients { gateway, topics, durable_actors: handle.durable_actors().clone(), engines };
     Agent::new(&config.services, node, &handle.context, clients)
 }

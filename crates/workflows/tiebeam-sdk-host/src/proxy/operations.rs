@@ -1,0 +1,163 @@
+//! Does the operations of a program's workflow with the engine's steps and waits.
+
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::{Duration, UNIX_EPOCH};
+
+use bytes::Bytes;
+use futures::FutureExt as _;
+use futures::future::{BoxFuture, Either, select};
+use serde::Serialize;
+use serde_json::value::{RawValue, to_raw_value};
+use tiebeam_durable::DurableActors;
+use tiebeam_workflow::{ChildWorkflow, ForeignWf, Retry, StepCall, StepError, WorkflowError};
+
+use super::actors;
+use super::remote_run::RemoteRun;
+use crate::connection::NoticeSink;
+use crate::protocol::turns::{Action, AttemptReply, CheckReply, Outcome, Step, Undo};
+use crate::protocol::{Request, checked_json};
+
+/// What the operations of one run share. Cheap to clone.
+#[derive(Clone)]
+pub(super) struct Context {
+    pub(super) wf: ForeignWf,
+    pub(super) run: Arc<RemoteRun>,
+    pub(super) actors: DurableActors,
+}
+
+impl Context {
+    /// Returns the future of the operation `id`, which the code has asked for at `place`.
+    pub(super) fn perform(self, id: u64, place: String, action: Action) -> BoxFuture<'static, Outcome> {
+        match action {
+            Action::Step(step) => async move { self.step(id, &place, step).await }.boxed(),
+            Action::Call { call, undo } => {
+                async move { actors::call(&self.wf, &self.actors, &place, call, undo).await.unwrap_or_else(failure) }
+                    .boxed()
+            }
+            Action::Child { workflow, is_definition, input } => {
+                let child = if is_definition { ChildWorkflow::deployed } else { ChildWorkflow::registered };
+                let child = child(workflow, input.to_string());
+                async move { self.read_result(self.wf.child(child, &place).await, &place).await }.boxed()
+            }
+            Action::Receive { signal, within_ms } => {
+                async move { self.receive(id, &place, &signal, within_ms).await }.boxed()
+            }
+
+            Action::Sleep { ms } => async move { value(self.wf.wf().sleep(Duration::from_millis(ms)).await) }.boxed(),
+            Action::SleepUntil { at_ms } => async move { value(self.wf.sleep_until(at_ms, &place).await) }.boxed(),
+            Action::Now {} => async move {
+                value(self.wf.wf().now().await.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis())
+            }
+            .boxed(),
+
+            Action::Emit { event } => {
+                async move { self.wf.wf().emit(&event).await.map_or_else(failure, value) }.boxed()
+            }
+            Action::Answer { name, value: answer } => {
+                async move { value(self.wf.wf().set_query_result(&name, answer.to_string()).await) }.boxed()
+            }
+            Action::Attribute { name, value: text } => {
+                async move { self.wf.wf().set_attribute(&name, text).await.map_or_else(failure, value) }.boxed()
+            }
+            Action::Notify { .. } | Action::Patch { .. } => unreachable!("the proxy does these within their turn"),
+        }
+    }
+
+    pub(super) fn patch(&self, name: &str, is_deprecated: bool) -> Outcome {
+        if is_deprecated {
+            self.wf.wf().deprecate_patch(name);
+            return value(true);
+        }
+        value(self.wf.wf().patched(name))
+    }
+
+    async fn step(&self, operation: u64, place: &str, Step { name, input, retry, undo }: Step) -> Outcome {
+        let retry = retry.map(Retry::from).unwrap_or_default();
+        let mut step = self.wf.step(&name, input.get(), place).retry(retry);
+        drop(input);
+        if let Some(undo) = undo {
+            step = self.with_compensation(step, operation, undo);
+        }
+
+        let name = &name;
+        let wf = self.wf.wf().clone();
+        let notices: NoticeSink = Arc::new(move |notice| wf.notify(notice));
+        let attempt = |StepCall { key, attempt }| {
+            let notices = Arc::clone(&notices);
+            async move {
+                let request = Request::Attempt { run: self.run.number(), operation, key: &key, attempt };
+                match self.run.attempt(&request, notices, retry.attempt_timeout).await {
+                    AttemptReply::Value(result) => Ok(Bytes::from(result.to_string())),
+                    AttemptReply::Transient(error) => Err(StepError::Transient(error)),
+                    AttemptReply::Permanent(error) => Err(StepError::Permanent(error)),
+                    AttemptReply::Unrecordable(why) => {
+                        self.wf.halt(format!("result of {name} at {place} can't be recorded: {why}")).await
+                    }
+                }
+            }
+        };
+        self.read_result(step.run(attempt).await, place).await
+    }
+
+    fn with_compensation(&self, step: tiebeam_workflow::Step, operation: u64, undo: Undo) -> tiebeam_workflow::Step {
+        let retry = undo.retry.map(Retry::from);
+        let time_limit = retry.unwrap_or_default().attempt_timeout;
+        // The engine's run keeps this closure, so it must not keep that run, as `self.wf` does.
+        let run = Arc::clone(&self.run);
+
+        ForeignWf::compensate(step, retry, move |key, result| {
+            let run = Arc::clone(&run);
+            Box::pin(async move {
+                let result = result.as_deref().and_then(|result| checked_json(result).ok());
+                let request = Request::Undo { run: run.number(), operation, key: &key, result };
+                match run.attempt(&request, Arc::new(|_| {}), time_limit).await {
+                    AttemptReply::Value(_) | AttemptReply::Unrecordable(_) => Ok(()),
+                    AttemptReply::Transient(error) => Err(StepError::Transient(error)),
+                    AttemptReply::Permanent(error) => Err(StepError::Permanent(error)),
+                }
+            })
+        })
+    }
+
+    async fn receive(&self, operation: u64, place: &str, signal: &str, within_ms: Option<u64>) -> Outcome {
+        let check = |payload: Bytes| self.check_payload(operation, payload).boxed();
+        let received = pin!(self.wf.receive(signal, &check));
+        let Some(within_ms) = within_ms else { return self.read_result(Ok(received.await), place).await };
+
+        match select(received, pin!(self.wf.wf().sleep(Duration::from_millis(within_ms)))).await {
+            Either::Left((payload, _)) => self.read_result(Ok(payload), place).await,
+            Either::Right(_) => Outcome::TimedOut {},
+        }
+    }
+
+    /// Returns why the code can't read the payload of a signal. This is a turn, so that no timer overtakes the signal.
+    async fn check_payload(&self, operation: u64, payload: Bytes) -> Option<String> {
+        let payload = match checked_json(&payload) {
+            Ok(payload) => payload,
+            Err(error) => return Some(error.to_string()),
+        };
+        let request = Request::Check { run: self.run.number(), operation, payload };
+        self.run.ask_in_turn::<CheckReply>(&self.wf, &request, "reply to check").await.error
+    }
+
+    async fn read_result(&self, result: Result<Bytes, WorkflowError>, place: &str) -> Outcome {
+        let error = match result.as_deref().map(checked_json) {
+            Ok(Ok(json)) => return Outcome::Value(json.to_owned()),
+            Ok(Err(error)) => error,
+            Err(error) => return failure(error.clone()),
+        };
+        self.wf.halt(format!("recorded result of the operation at {place} isn't JSON: {error}")).await
+    }
+}
+
+fn value(value: impl Serialize) -> Outcome {
+    Outcome::Value(to_raw_value(&value).unwrap_or_else(|_| RawValue::NULL.to_owned()))
+}
+
+fn failure(error: WorkflowError) -> Outcome {
+    match error {
+        WorkflowError::Step { step, attempts, error } => Outcome::Failed { step, attempts, error: error.to_string() },
+        other => Outcome::Failed { step: String::new(), attempts: 0, error: other.to_string() },
+    }
+}
