@@ -1,0 +1,1 @@
+"""Connects a program to a node, and answers its requests."""

@@ -1,0 +1,1 @@
+"""Runs the functions of workflows, one turn at a time, and their steps."""
