@@ -10,8 +10,8 @@ import pydantic
 import pytest
 
 import tiebeam
-from tiebeam import Tx
-from tiebeam.testing import Kit, KitError, Record
+from tiebeam import Record, Tx
+from tiebeam.testing import Kit, KitError
 
 app = tiebeam.App()
 
@@ -156,7 +156,7 @@ def test_state_messages_and_records_are_committed_together_or_not_at_all(kit):
 
     kit.restart()
     assert [kit.state(Account, key) for key in ("ada", "bob", "eve")] == [Account(3), Account(7), None]
-    assert kit.records("payments") == [Record("ada", {"to": "bob", "cents": 7})]
+    assert kit.records("payments") == [Record({"to": "bob", "cents": 7}, key="ada")]
 
 
 def test_idempotency_key_makes_a_call_take_effect_once(kit):
@@ -247,7 +247,7 @@ def test_events_are_folded_published_and_rebuild_a_new_version(kit):
         kit.actor(Tally, "t").add([1] * 1000)
     assert kit.state(Tally, "t") == Tally(5002)
     assert kit.events(Tally, "t")[:3] == [Added(5), Cleared(), Added(2)]
-    assert kit.records("tallies")[1] == Record("t", {"type": "cleared"})
+    assert kit.records("tallies")[1] == Record({"type": "cleared"}, key="t")
 
     new = tiebeam.App()
 

@@ -10,7 +10,7 @@ from tiebeam._version import __version__
 from tiebeam._workflow import Workflow
 from tiebeam._workflows.step import Retry, Step, current_step
 from tiebeam._workflows.wf import Wf
-from tiebeam.client import AsyncClient, Client
+from tiebeam.client import AsyncClient, Client, Conflict, Event, Notice, Record, Reset
 from tiebeam.errors import (
     Abort,
     ConfigurationError,
@@ -30,11 +30,16 @@ __all__ = [
     "AsyncClient",
     "Client",
     "ConfigurationError",
+    "Conflict",
+    "Event",
+    "Notice",
     "Permanent",
+    "Record",
     "Refused",
     "ReplayMismatch",
     "ReplayReport",
     "RequestError",
+    "Reset",
     "Retry",
     "Step",
     "StepFailed",

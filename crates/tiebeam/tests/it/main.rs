@@ -25,6 +25,8 @@ mod one_error;
 #[cfg(feature = "node")]
 mod one_way;
 mod protocols;
+#[cfg(feature = "node")]
+mod python;
 mod release_1ddd6b3;
 mod release_3d7c3b7;
 mod release_51780a2;

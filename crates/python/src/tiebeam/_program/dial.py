@@ -30,7 +30,7 @@ def connect_to_parent(address: str) -> socket.socket:
 def connect_to_api(cluster: Cluster, address: Address) -> socket.socket:
     """Upgrade a request to the admin API. Raises `OSError` if another try may succeed, and else `RequestError`."""
     headers = {**cluster.headers(address), "Connection": "upgrade", "Upgrade": "tiebeam-code", "Content-Length": "0"}
-    request = "POST /api/code HTTP/1.1\r\n" + "".join(f"{name}: {value}\r\n" for name, value in headers.items()) + "\r\n"
+    request = f"POST {address.path}/api/code HTTP/1.1\r\n" + "".join(f"{name}: {value}\r\n" for name, value in headers.items()) + "\r\n"
 
     connection = cluster.connect(address, _TIMEOUT_SECONDS)
     try:

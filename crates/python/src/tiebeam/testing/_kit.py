@@ -14,24 +14,17 @@ from tiebeam._stub import Invocation, Stub, event_hint, kind_name
 from tiebeam._time import Duration, from_milliseconds, milliseconds
 from tiebeam._types import decode
 from tiebeam._workflow import Workflow
+from tiebeam.client import Record
 from tiebeam.errors import WorkflowFailed
 from tiebeam.testing._engines import Engines, KitError
 from tiebeam.testing._hash_order import find_difference
 from tiebeam.testing._program import ObservedSession
 
-__all__ = ["HistoryEntry", "Kit", "KitError", "KitWorkflow", "Record"]
+__all__ = ["HistoryEntry", "Kit", "KitError", "KitWorkflow"]
 
 T = TypeVar("T")
 In = TypeVar("In")
 Out = TypeVar("Out")
-
-
-@dataclass(frozen=True)
-class Record:
-    """A record that an actor has published."""
-
-    key: str
-    value: Any
 
 
 @dataclass(frozen=True)
@@ -113,7 +106,7 @@ class Kit:
 
     def records(self, topic: str) -> list[Record]:
         """Return the records that actors have published to `topic`, the oldest first."""
-        return [Record(record["key"], loads(record["value"])) for record in self._engines.ask("records", topic=topic)]
+        return [Record(loads(record["value"]), key=record["key"]) for record in self._engines.ask("records", topic=topic)]
 
     def deploy(self, name: str, source: str) -> None:
         """Deploy a definition in Amazon States Language, which the code may start or be started by."""
