@@ -31,6 +31,7 @@ nav:
   - Start:
       - Overview: README.md
       - tour.md
+      - first-python-program.md
       - getting-started.md
   - Concepts:
       - concepts/cores-and-edges.md
@@ -56,6 +57,7 @@ nav:
           - guides/schedules.md
           - guides/retries.md
           - guides/admin-clients.md
+      - In Python: guides/python.md
       - In Rust:
           - guides/actors.md
           - guides/clusters.md
@@ -125,6 +127,7 @@ nav:
           - reference/ingress.md
           - reference/models.md
           - reference/messages.md
+          - reference/sdk-protocol.md
       - Monitoring:
           - reference/metrics.md
           - reference/events.md
@@ -176,3 +179,4 @@ nav:
           - adr/0054-hosts-sign-for-their-programs.md
           - adr/0055-tunnels-share-one-lane.md
           - adr/0056-items-keep-their-identity.md
+          - adr/0057-the-node-runs-the-engines-for-other-languages.md

@@ -158,7 +158,7 @@ impl Routes {
             RouteTarget::Workflow(name) => {
                 let definition = workflows.definition(name, None).await;
                 if definition.map_err(|error| Problem::unavailable(error_chain(&error)))?.is_none() {
-                    let hint = "tiebeam workflow deploy FILE, or to.workflow_code for a workflow in Rust";
+                    let hint = "tiebeam workflow deploy FILE, or to.workflow_code for a workflow in Python or Rust";
                     return Err(Problem::not_found(format!("no definition {name:?} is deployed; hint: {hint}")));
                 }
             }

@@ -26,7 +26,7 @@ pub enum ScheduleError {
     /// The definition that the schedule names, or that version of it, isn't deployed.
     #[error(
         "no definition {definition:?}{} is deployed; hint: tiebeam workflow deploy FILE, or workflow_code for a \
-         workflow in Rust",
+         workflow in Python or Rust",
         version.map(|version| format!(" of version {version}")).unwrap_or_default()
     )]
     NotDeployed {

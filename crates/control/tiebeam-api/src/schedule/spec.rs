@@ -37,7 +37,7 @@ pub struct ScheduleSpec {
     /// Instead of `version`: an alias of the Step Functions API, which chooses the version at the time of each run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub alias: Option<String>,
-    /// The workflow in Rust that each run starts.
+    /// The workflow in Python or Rust that each run starts.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub workflow_code: Option<String>,
     /// The input of each run. In its strings, `{{scheduled_time}}` is replaced by the time at which the run is due.
@@ -217,7 +217,7 @@ impl ScheduleSpec {
         require!(
             has_target,
             "workflow",
-            "expected either workflow, a definition, or workflow_code, a workflow in Rust"
+            "expected either workflow, a definition, or workflow_code, a workflow in Python or Rust"
         );
         let key = if self.workflow.is_some() { "workflow" } else { "workflow_code" };
         let is_name = (1..=WORKFLOW_BYTES_MAX).contains(&self.target().len());

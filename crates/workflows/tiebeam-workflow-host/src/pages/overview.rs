@@ -41,7 +41,7 @@ pub(super) fn render(report: &Report, history: &History) -> Overview {
         (tile("compensated", grouped(counts.compensated), Tone::Neutral, &with_status("compensated")))
         (tile("failed", grouped(counts.failed), tone(counts.failed), &with_status("failed")))
         (tile("stuck", grouped(counts.stuck), tone(counts.stuck), &with_status("stuck")))
-        (tile("step retries in Rust workflows", grouped(counts.retries), Tone::Neutral, "analytics"))
+        (tile("step retries in workflow code", grouped(counts.retries), Tone::Neutral, "analytics"))
     };
 
     let mut overview = Overview::default();

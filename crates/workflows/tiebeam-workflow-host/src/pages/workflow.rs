@@ -166,7 +166,7 @@ fn actions(details: &InstanceDetails, pending: &[Step<'_>]) -> Markup {
             }
             @if matches!(status, Status::Running | Status::Stuck) {
                 details data-key="cancel" { summary { "Cancel…" } form method="post" action=(to("cancel")) {
-                    p { "Ends the workflow. One that is written in Rust runs its compensations first." }
+                    p { "Ends the workflow. One that is written as code runs its compensations first." }
                     label { "Reason" input name="reason"; }
                     button.danger { "Cancel this workflow" }
                 } }

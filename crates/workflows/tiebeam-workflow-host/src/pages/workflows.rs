@@ -165,7 +165,7 @@ fn render(
 fn cancel_selected(address: &Address) -> Markup {
     html! {
         div.actions { details data-key="cancel" { summary { "Cancel selected…" } div.form {
-            p { "Ends the workflows. Those written in Rust run their compensations first." }
+            p { "Ends the workflows. Those written as code run their compensations first." }
             label { "Reason" input name="reason"; }
             button.danger formaction=(address.with(&[("do", "cancel")])) { "Cancel the selected workflows" }
         } } }
