@@ -62,7 +62,7 @@ def run(program: str, language: str, target: Path | None) -> None:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("program", type=Path)
-    parser.add_argument("--language", choices=["python", "rust"], default="python")
+    parser.add_argument("--language", choices=["yaml", "rust"], default="yaml")
     parser.add_argument("--target-dir", type=Path, help="keep cargo's build there for the next run")
     arguments = parser.parse_args()
     program = str(arguments.program.resolve())

@@ -17,12 +17,20 @@ use crate::output::{stdout, warn};
 const NAME_BYTES_MAX: usize = 40;
 
 const PYTHON: &[(&str, &str)] = &[
-    (".gitignore", include_str!("../templates/gitignore")),
+    (".gitignore", include_str!("../templates/python/gitignore")),
     ("README.md", include_str!("../templates/python/README.md.in")),
-    ("order.asl.yaml", include_str!("../templates/python/order.asl.yaml.in")),
-    ("test_order.py", include_str!("../templates/python/test_order.py.in")),
+    ("app.py", include_str!("../templates/python/app.py")),
+    ("test_app.py", include_str!("../templates/python/test_app.py.in")),
     ("tiebeam.toml", include_str!("../templates/python/tiebeam.toml.in")),
-    ("worker.py", include_str!("../templates/python/worker.py")),
+];
+
+const YAML: &[(&str, &str)] = &[
+    (".gitignore", include_str!("../templates/gitignore")),
+    ("README.md", include_str!("../templates/yaml/README.md.in")),
+    ("order.asl.yaml", include_str!("../templates/yaml/order.asl.yaml.in")),
+    ("test_order.py", include_str!("../templates/yaml/test_order.py.in")),
+    ("tiebeam.toml", include_str!("../templates/yaml/tiebeam.toml.in")),
+    ("worker.py", include_str!("../templates/yaml/worker.py")),
 ];
 
 const RUST: &[(&str, &str)] = &[
@@ -39,7 +47,7 @@ pub struct NewArgs {
     /// The directory to create. Its name, of lower-case letters, digits and hyphens, is that of the application.
     #[arg(value_name = "NAME")]
     dir: PathBuf,
-    /// With python, the application is a workflow definition and a worker, and needs no compiler.
+    /// The language of the workflow. With yaml, it is a definition that calls a worker in plain Python.
     #[arg(long, value_enum, default_value_t = Language::Python)]
     language: Language,
     /// For Rust, a clone of Tiebeam's repository or its Git URL. Default: the version on crates.io if this command is
@@ -52,6 +60,17 @@ pub struct NewArgs {
 enum Language {
     Python,
     Rust,
+    Yaml,
+}
+
+impl Language {
+    fn templates(self) -> &'static [(&'static str, &'static str)] {
+        match self {
+            Self::Python => PYTHON,
+            Self::Rust => RUST,
+            Self::Yaml => YAML,
+        }
+    }
 }
 
 /// An application that has been written.
@@ -67,8 +86,9 @@ pub fn run(args: &NewArgs) -> Result<()> {
     let Created { name, library } = create(args)?;
     let dir = args.dir.display();
     let test = match args.language {
-        Language::Python => "python3 -m unittest",
+        Language::Python => "pytest",
         Language::Rust => "cargo test && cargo build",
+        Language::Yaml => "python3 -m unittest",
     };
 
     let mut out = stdout();
@@ -78,6 +98,9 @@ pub fn run(args: &NewArgs) -> Result<()> {
     writeln!(out, "  tiebeam workflow list")?;
     if let Some(library) = library {
         writeln!(out, "\n{}", library.describe())?;
+    }
+    if matches!(args.language, Language::Python) {
+        writeln!(out, "\nBoth terminals need a Python with the package tiebeam[dev].")?;
     }
 
     if let Ok(Some(current)) = context::current()
@@ -102,22 +125,21 @@ fn create(NewArgs { dir, language, source }: &NewArgs) -> Result<Created<'_>> {
 
     let library = match language {
         Language::Rust => Some(Library::choose(source.as_deref())?),
-        Language::Python => {
+        Language::Python | Language::Yaml => {
             ensure!(source.is_none(), "--source is only for --language rust");
             None
         }
     };
 
-    let files = fill_templates(name, library.as_ref());
+    let files = fill_templates(name, *language, library.as_ref());
     write_all(dir, &files, library.as_ref()).with_context(|| format!("{} can't be written", dir.display()))?;
     Ok(Created { name, library })
 }
 
 /// Returns the paths and texts of the application's own files. Only an application in Rust has a library.
-fn fill_templates(name: &str, library: Option<&Library>) -> Vec<(&'static str, String)> {
-    let templates = if library.is_some() { RUST } else { PYTHON };
+fn fill_templates(name: &str, language: Language, library: Option<&Library>) -> Vec<(&'static str, String)> {
     let mut files = Vec::new();
-    for (path, template) in templates {
+    for (path, template) in language.templates() {
         let mut text = template.replace("{{name}}", name);
         if let Some(library) = library {
             text = text.replace("{{origin}}", &library.describe()).replace("{{source}}", &library.dependency());
@@ -180,7 +202,7 @@ mod tests {
         let sources = tempfile::tempdir().unwrap();
         std::fs::write(sources.path().join("Cargo.toml"), "[workspace]").unwrap();
         let library = Library::Vendored(sources.path().to_owned());
-        let files = fill_templates("shop", Some(&library));
+        let files = fill_templates("shop", Language::Rust, Some(&library));
 
         let parent = tempfile::tempdir().unwrap();
         let error = write_all(&parent.path().join("shop"), &files, Some(&library)).unwrap_err();

@@ -4,6 +4,7 @@
 //! it is the parent of every node, and no node outlives it.
 
 mod control;
+mod python;
 mod readiness;
 mod services;
 
@@ -197,6 +198,9 @@ fn note(text: &str) {
 }
 
 fn start(args: &DevArgs) -> Result<()> {
+    let program = std::env::current_exe().context("own executable can't be found")?;
+    python::activate_environment(&program)?;
+
     let (found_cores, found_edges) = local::laid_out(&args.dir).unwrap_or(DEFAULT_NODE_COUNTS);
     let cores = args.cores.unwrap_or(found_cores);
     let edges = args.edges.unwrap_or(found_edges);
@@ -220,7 +224,6 @@ fn start(args: &DevArgs) -> Result<()> {
     let nodes = local::lay_out_with(&args.dir, cores, edges, ports, sections)?;
     let services_address = listener_address(&nodes[0]);
 
-    let program = std::env::current_exe().context("own executable can't be found")?;
     let cluster = LocalCluster::new(&args.dir, nodes, program)?;
     let states = cluster.nodes().iter().map(|_| State::Stopped).collect();
 

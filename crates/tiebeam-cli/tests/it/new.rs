@@ -1,5 +1,5 @@
-//! Runs the Python application of `tiebeam new` on `tiebeam dev`, and has cargo read the one in Rust. The crate
-//! `tiebeam` compiles and tests its code.
+//! Runs the YAML application of `tiebeam new` on `tiebeam dev`, and has cargo read the one in Rust, whose code the
+//! crate `tiebeam` compiles and tests. `crates/python/tests/test_new.py` runs the one in Python.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -17,10 +17,10 @@ fn run(command: &mut Command) -> String {
 }
 
 #[test]
-fn python_application_passes_its_own_tests() {
+fn yaml_application_passes_its_own_tests() {
     let parent = tempfile::tempdir().unwrap();
     let dir = parent.path().join("shop");
-    run(Command::new(EXE).arg("new").arg(&dir));
+    run(Command::new(EXE).args(["new", "--language", "yaml"]).arg(&dir));
     let dev =
         Process::run(Command::new(EXE).args(["dev", "--free-ports", "--cores", "1", "--edges", "0"]).current_dir(&dir));
     dev.until("Ctrl-C stops all nodes");
