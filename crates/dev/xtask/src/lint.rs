@@ -10,13 +10,20 @@ use crate::{Finding, Tree};
 /// One path in each line; `#` begins a comment.
 const UNLINTED: &str = "crates/dev/xtask/unlinted.txt";
 
+/// The sources of the Python package.
+const PACKAGE_SOURCES: &str = "crates/python/src/";
+/// The configuration of mypy for these sources, which has none of the exceptions that scripts get.
+pub const PACKAGE_CONFIG: &str = "crates/python/pyproject.toml";
+
 /// The paths that each linter checks.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Files<'a> {
     /// All Python.
     pub ruff: Vec<&'a str>,
-    /// Python without its tests, which need no annotations.
+    /// Python scripts without their tests, which need no annotations.
     pub mypy: Vec<&'a str>,
+    /// The modules of the Python package, which mypy checks together.
+    pub mypy_package: Vec<&'a str>,
     /// Shell scripts.
     pub shellcheck: Vec<&'a str>,
     /// The manifests of the crates that are a workspace of their own. `make verify` checks the members of the main one.
@@ -33,7 +40,11 @@ pub fn files(tree: &Tree) -> Files<'_> {
         let interpreter = interpreter(text).unwrap_or_default();
         if extension == "py" || interpreter.starts_with("python") {
             files.ruff.push(path);
-            files.mypy.extend((!is_test(path)).then_some(path));
+            if path.starts_with(PACKAGE_SOURCES) {
+                files.mypy_package.push(path);
+            } else if !is_test(path) {
+                files.mypy.push(path);
+            }
         } else if extension == "sh" || matches!(interpreter, "sh" | "bash") {
             files.shellcheck.push(path);
         } else if path.starts_with("testbed/") && path.ends_with("/Cargo.toml") && text.contains("[workspace]") {
@@ -74,6 +85,7 @@ mod tests {
             ("crates/a/Cargo.toml", "[package]"),
             ("crates/a/src/lib.rs", "#![deny(unsafe_code)]"),
             ("crates/a/tests/client.py", ""),
+            ("crates/python/src/a.py", ""),
             ("hooks/push", "#!/bin/sh -e\n"),
             ("hooks/report", "#!/usr/bin/env python3\n"),
             ("scripts/new.py", ""),
@@ -86,8 +98,15 @@ mod tests {
             ("testbed/old/Cargo.toml", "[workspace]\n[package]\nname = 'old'"),
         ]);
         let expected = Files {
-            ruff: vec!["crates/a/tests/client.py", "hooks/report", "scripts/new.py", "scripts/test_new.py"],
+            ruff: vec![
+                "crates/a/tests/client.py",
+                "crates/python/src/a.py",
+                "hooks/report",
+                "scripts/new.py",
+                "scripts/test_new.py",
+            ],
             mypy: vec!["hooks/report", "scripts/new.py"],
+            mypy_package: vec!["crates/python/src/a.py"],
             shellcheck: vec!["hooks/push", "scripts/new.sh"],
             clippy: vec!["testbed/apart/Cargo.toml"],
         };

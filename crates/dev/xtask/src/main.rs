@@ -90,6 +90,9 @@ fn run_linters(root: &Path) -> anyhow::Result<bool> {
     let linter = |name| root.join(LINTERS).join(name);
     add(linter("ruff"), &["check", "--no-cache", "--quiet"], &files.ruff);
     add(linter("shellcheck"), &["--external-sources"], &files.shellcheck);
+    let cache = format!("{LINTERS}/mypy-package-cache");
+    let options = ["--config-file", lint::PACKAGE_CONFIG, "--cache-dir", &cache, "--no-error-summary"];
+    add(linter("mypy"), &options, &files.mypy_package);
     // One file at a time, because scripts in different folders may have the same name.
     for path in files.mypy {
         add(linter("mypy"), &["--cache-dir", &format!("{LINTERS}/mypy-cache"), "--no-error-summary"], &[path]);

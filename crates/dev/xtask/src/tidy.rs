@@ -16,6 +16,7 @@ mod manifest;
 mod names;
 mod packages;
 mod plainness;
+mod python_version;
 
 use crate::{Finding, Tree};
 
@@ -29,6 +30,7 @@ pub fn check(tree: &Tree) -> Vec<Finding> {
         names::check,
         coined_words::check,
         packages::check,
+        python_version::check,
         exhaustive::check,
         crate::released_paths::check,
         hidden_methods::check,
