@@ -9,12 +9,14 @@
 #   DEMO_EXIT=1        the demo exits when it is done; status 0 only if every total is exact
 #   BINDIR=DIR         where `install-demo` puts the program, cargo's ~/.cargo/bin if unset
 #   BINARY=FILE        the program for `dist` and the tests with other systems, or a static one for `image` and `testbed-up`
+#   WHEEL_BINARY=FILE  the program for the wheels of `dist` and `wheels`, without the feature kafka-bridge
 #   GB=10              gigabytes that `retention` writes and `restart` keeps
 #   NODES=5            how many nodes `testbed-up` starts, 3 to 15
 
 .DEFAULT_GOAL := help
 TARGET := $(or $(CARGO_TARGET_DIR),target)
 PROGRAM := $(or $(BINARY),$(TARGET)/release/tiebeam)
+WHEEL_PROGRAM := $(or $(WHEEL_BINARY),$(TARGET)/release/tiebeam-for-wheel)
 SCENARIOS ?= 10000
 SEEDS ?= 200
 FROM ?= 1
@@ -46,6 +48,9 @@ test: ## run the quick tests, which need no large library and no foreign client;
 
 test-slow: ## compile the integrations, install foreign clients, and run all other tests
 	@FEATURES=$(FEATURES) scripts/test.sh slow $(ARGS)
+
+test-python: ## run the tests of the Python package on Python 3.11 and on the newest one; options of pytest in ARGS
+	@FEATURES=$(FEATURES) scripts/test.sh python $(ARGS)
 
 verify: ## check format, lints, project rules, docs, dependencies and the generated reference; writes nothing but build output
 	cargo fmt --all --check
@@ -127,11 +132,24 @@ ifndef BINARY
 	cargo build --release --locked -p tiebeam-cli --all-features
 endif
 
-dist: ## build what a release publishes, with all features: archive, Debian package and checksums in target/dist, and the image; rehearse publishing the crates
+# A wheel must not depend on OpenSSL, so its program lacks the Kafka bridge. Cargo writes it to the place of the whole program.
+wheel-program:
+ifndef WHEEL_BINARY
+	cargo build --release --locked -p tiebeam-cli
+	cp $(TARGET)/release/tiebeam $(WHEEL_PROGRAM)
+endif
+
+wheels: ## build the wheels of the Python package and of the command in target/wheels
+	scripts/wheels.sh --check
+	@$(MAKE) --no-print-directory wheel-program
+	scripts/wheels.sh $(WHEEL_PROGRAM) $(TARGET)/wheels
+
+dist: ## build what a release publishes, with all features: archive, Debian package, wheels and checksums in target/dist, and the image; rehearse publishing the crates
 	scripts/dist.sh --check
 	scripts/publish.sh --rehearse $(TARGET)/crates
+	@$(MAKE) --no-print-directory wheel-program
 	@$(MAKE) --no-print-directory program
-	scripts/dist.sh $(PROGRAM) $(TARGET)/dist
+	scripts/dist.sh $(PROGRAM) $(WHEEL_PROGRAM) $(TARGET)/dist
 
 # One copy of equal functions, and packed relocations (glibc 2.36 or newer). They need lld, which is Rust's default only on x86-64.
 SMALL_LINK_x86_64 := -C link-arg=-Wl,--icf=all,--pack-dyn-relocs=relr

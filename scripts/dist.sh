@@ -1,10 +1,11 @@
 #!/usr/bin/env bash
-# Packs a program as a release publishes it: an archive, a Debian package, the image tiebeam:VERSION, and checksums.
+# Packs a program as a release publishes it: an archive, a Debian package, the image tiebeam:VERSION, two wheels, and checksums.
 #
-#   scripts/dist.sh BINARY DIRECTORY
-#   scripts/dist.sh --check             only says whether this machine has the tools, so that no build is in vain
+#   scripts/dist.sh BINARY WHEEL_BINARY DIRECTORY
+#   scripts/dist.sh --check     only says whether this machine has the tools, so that no build is in vain
 #
-# All three need the libraries against which the program was linked, so build on the oldest system that they must run on.
+# All need the libraries against which the program was linked, so build on the oldest system that they must run on.
+# WHEEL_BINARY is the program for scripts/wheels.sh.
 set -euo pipefail
 umask 022
 root=$(cd "$(dirname "$0")/.." && pwd)
@@ -15,6 +16,7 @@ check_tools() {
     command -v dpkg-shlibdeps >/dev/null || fail "dpkg-shlibdeps is missing; hint: on Debian or Ubuntu, install dpkg-dev"
     pkg-config --exists openssl || fail "the Kafka bridge needs the headers of OpenSSL; hint: install libssl-dev and pkg-config"
     docker version >/dev/null 2>&1 || fail "no Docker Engine answers; hint: start it, or look whether you may use it"
+    "$root/scripts/wheels.sh" --check
 }
 
 # Writes the files of the archive, from which the package and the image take theirs.
@@ -33,7 +35,7 @@ collect() {
 # `tiebeam new --language rust` copies the crates that a project needs from these sources.
 collect_source() {
     mkdir "$files/source"
-    tar -c -C "$root" --mode=u=rwX,go=rX --anchored --no-wildcards-match-slash --exclude=crates/{dev,node/tiebeam-demo} \
+    tar -c -C "$root" --mode=u=rwX,go=rX --anchored --no-wildcards-match-slash --exclude=crates/{dev,python,node/tiebeam-demo} \
         --exclude={'crates/tiebeam*','crates/*/tiebeam-*'}/{examples,target,tests,'LICENSE-*'} \
         Cargo.toml LICENSE-APACHE LICENSE-MIT rustfmt.toml crates | tar -x --no-same-owner -C "$files/source"
 }
@@ -69,7 +71,7 @@ build_package() {
 
 check_tools
 [ "${1:-}" != --check ] || exit 0
-[ $# = 2 ] || fail "usage: scripts/dist.sh BINARY DIRECTORY"
+[ $# = 3 ] || fail "usage: scripts/dist.sh BINARY WHEEL_BINARY DIRECTORY"
 [ -x "$1" ] || fail "there is no program $1; hint: make dist builds it"
 binary=$(realpath "$1")
 version=$("$binary" --version | awk 'NR == 1 { print $2 }')
@@ -78,12 +80,13 @@ architecture=$(dpkg --print-architecture)
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 files=$work/files
-mkdir -p "$work/out" "$2"
+mkdir -p "$work/out" "$3"
 
+"$root/scripts/wheels.sh" "$2" "$work/out" >/dev/null
 collect
 tar -czf "$work/out/tiebeam-v$version-linux-$architecture.tar.gz" --owner=0 --group=0 -C "$files" \
     tiebeam LICENSE-APACHE LICENSE-MIT README.md completions configs source systemd
 build_package
 "$root/scripts/image.sh" --with-libraries "$files/tiebeam" "tiebeam:$version"
 (cd "$work/out" && sha256sum tiebeam* | tee SHA256SUMS)
-mv "$work"/out/* "$2"
+mv "$work"/out/* "$3"

@@ -1,10 +1,10 @@
 #!/usr/bin/env bash
 # Installs the programs that the tests need. If one can't be installed, prints which tests are skipped and why.
 #
-#   scripts/setup-tests.sh [quick]      with `quick`, only what `make test` needs
+#   scripts/setup-tests.sh [quick|python]      only what `make test` or `make test-python` needs
 set -euo pipefail
 cd "$(dirname "$0")/.."
-readonly NEXTEST=0.9.132
+readonly NEXTEST=0.9.132 PYTHON_OLDEST=3.11
 say() { echo "setup-tests: $*"; }
 
 # Prints the command prefix for running as root, which is empty for root. Fails if sudo would ask for a password.
@@ -82,6 +82,42 @@ fetch_aws_models() {
         --target target/tools/aws-models botocore==1.41.4 >/dev/null 2>&1
 }
 
+# Installs a Python of conda-forge, the newest that fits the given requirement.
+fetch_python() {
+    command -v micromamba >/dev/null || { say "no micromamba here to install $2"; return 1; }
+    micromamba create -q -y -p "$1" -c conda-forge "$2" pip >/dev/null 2>&1 || { say "micromamba can't install $2"; return 1; }
+}
+
+# Installs the `oldest` or the `newest` Python for the tests of the Python package, with the libraries that they use.
+install_python_for_tests() {
+    local dir=$PWD/target/tools/python-$1
+    rm -rf "$dir"
+    case $1 in
+    oldest) "python$PYTHON_OLDEST" -m venv "$dir" >/dev/null 2>&1 || { rm -rf "$dir" && fetch_python "$dir" "python=$PYTHON_OLDEST"; } ;;
+    newest) fetch_python "$dir" python ;;
+    esac || return 1
+
+    "$dir/bin/python" -m pip install -q --disable-pip-version-check --only-binary :all: pytest pydantic >"$dir/install.log" 2>&1 ||
+        { say "pip can't install pytest and pydantic: see $dir/install.log"; return 1; }
+    touch "$dir/complete"
+}
+
+ensure_pythons_for_tests() {
+    local name
+    for name in oldest newest; do
+        if [ -e "target/tools/python-$name/complete" ] || install_python_for_tests "$name"; then
+            say "$("target/tools/python-$name/bin/python" --version) is there"
+        else
+            say "SKIPPED: the tests of the Python package on the $name Python; the rest runs"
+        fi
+    done
+}
+
+if [ "${1:-}" = python ]; then
+    ensure_pythons_for_tests
+    exit 0
+fi
+
 command -v cargo >/dev/null || { say "cargo is missing: install Rust 1.95 or newer" >&2; exit 1; }
 command -v cc >/dev/null || { say "no C compiler: install gcc, ring and zstd are built with it" >&2; exit 1; }
 
@@ -98,6 +134,7 @@ fi
 report=$(PATH=$PATH:$PWD/target/tools/nextest/bin cargo nextest show-config version 2>&1) || { say "$report" >&2; exit 1; }
 [ "${1:-}" != quick ] || exit 0
 
+ensure_pythons_for_tests
 if command -v erl >/dev/null || install_packages erlang-base; then
     say "erl is there"
 else

@@ -2,18 +2,20 @@
 # Runs one tier of the tests with cargo-nextest, or only compiles the tests. .config/nextest.toml says which tests are in which tier.
 #
 #   scripts/test.sh quick|slow [OPTIONS OF cargo nextest run]
+#   scripts/test.sh python [OPTIONS OF pytest]
 #   scripts/test.sh build [OPTIONS OF cargo build]
 #
 # The Makefile sets FEATURES. With TEST_BUILD=whole the quick tier uses the build of the slow one, so that both tiers need one build.
 set -euo pipefail
 cd "$(dirname "$0")/.."
-readonly command=${1:?usage: scripts/test.sh quick|slow|build [OPTIONS]}
+readonly command=${1:?usage: scripts/test.sh quick|slow|python|build [OPTIONS]}
 shift
 
 # These packages need a large library, or enable features that do.
 readonly INTEGRATIONS=(cli docker graph onnx operator rabbitmq schema-registry schemas wasm)
 # No time limit of nextest applies to documentation tests. This one is for all of them together.
 readonly DOC_TESTS_LIMIT=15m
+readonly PROGRAM=${CARGO_TARGET_DIR:-target}/debug/tiebeam
 
 fail() {
     echo "error: $*" >&2
@@ -39,6 +41,30 @@ build() {
     cargo build --locked --tests --example durable_cart --example getting_started "$@"
 }
 
+# Sets `examples`, `python` and `status`. The tests in Python wait for nodes much of the time, so they run beside the examples.
+test_examples_and_python() {
+    local report
+    report=$(mktemp)
+    scripts/test-python.sh "$PROGRAM" >"$report" 2>&1 &
+    local pid=$!
+    # Background jobs don't get Ctrl-C.
+    trap 'kill "$pid"; exit 130' HUP INT TERM
+
+    examples=passed
+    testbed/harness/tools/time-limit.sh "$DOC_TESTS_LIMIT" cargo test --locked --doc --no-fail-fast "${whole[@]}" || examples=FAILED
+
+    python=passed
+    wait "$pid" || case $? in
+        3) python="were skipped, because no Python for them is installed" ;;
+        *) python=FAILED ;;
+    esac
+    trap - HUP INT TERM
+    cat "$report"
+    rm "$report"
+
+    if [ "$examples" = FAILED ] || [ "$python" = FAILED ]; then status=1; fi
+}
+
 case $command in
 build)
     build "${whole[@]}" "$@"
@@ -62,6 +88,7 @@ Left to \`make test-slow\`:
   - the tests that need one of their libraries, Erlang, Prometheus, or the clients of Kafka or AWS
   - the long tests of clusters and of the simulator, which .config/nextest.toml lists
   - the examples in the documentation
+  - the tests of the Python package
 TEXT
     exit "$status"
     ;;
@@ -71,21 +98,22 @@ slow)
     scripts/setup-tests.sh
     build "${whole[@]}"
     status=0
-    # Options select or configure tests of nextest, which has no documentation tests.
-    if [ $# != 0 ]; then
-        examples="were skipped, because options were given"
-    elif testbed/harness/tools/time-limit.sh "$DOC_TESTS_LIMIT" cargo test --locked --doc --no-fail-fast "${whole[@]}"; then
-        examples=passed
-    else
-        examples=FAILED
-        status=1
-    fi
+    # Options select or configure tests of nextest, which runs neither documentation tests nor those in Python.
+    examples="were skipped, because options were given"
+    python=$examples
+    [ $# != 0 ] || test_examples_and_python
     cargo nextest run --locked --tests "${whole[@]}" --profile tiers --ignore-default-filter -E 'not default()' "$@" || status=$?
     [ $# != 0 ] || PYTHONPATH=testbed python3 -m unittest --quiet harness.test_harness || status=1
     echo "The examples in the documentation $examples."
+    echo "The tests of the Python package $python."
     exit "$status"
     ;;
+python)
+    scripts/setup-tests.sh python
+    build "${whole[@]}"
+    scripts/test-python.sh "$PROGRAM" "$@"
+    ;;
 *)
-    fail "unknown command $command; hint: use quick, slow or build"
+    fail "unknown command $command; hint: use quick, slow, python or build"
     ;;
 esac

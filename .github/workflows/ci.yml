@@ -39,6 +39,9 @@ jobs:
       - uses: Swatinem/rust-cache@v2
         with:
           key: ${{ matrix.name }}
+      # It installs the oldest and the newest Python for the tests of the Python package.
+      - if: matrix.name == 'test-slow'
+        uses: mamba-org/setup-micromamba@v2
       - run: ${{ matrix.run }}
 
   build:
@@ -62,13 +65,15 @@ jobs:
         run: grep -qx "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
       - run: scripts/set-repository.sh "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY"
       # On Debian 12, so that the program needs no newer libraries. The container uses the runner's Docker.
-      - name: Build the archive, the package and the images
+      - name: Build the archive, the package, the wheels and the images
         run: |
           docker run --rm --volume "$PWD:/source" --workdir /source --volume /var/run/docker.sock:/var/run/docker.sock \
             --volume /usr/bin/docker:/usr/bin/docker:ro --volume /usr/libexec/docker:/usr/libexec/docker:ro \
-            rust:1.95.0-bookworm make dist operator-image
+            rust:1.95.0-bookworm sh -ec 'apt-get update -qq; apt-get install -y -qq python3-venv; make dist operator-image'
           docker tag "tiebeam:${GITHUB_REF_NAME#v}" tiebeam:latest
           cp target/dist/tiebeam* .
+          # The pure wheel is the same for both architectures.
+          [ "$ARCHITECTURE" = amd64 ] || rm tiebeam-*-any.whl
           tar -czf "tiebeam-operator-$GITHUB_REF_NAME-linux-$ARCHITECTURE.tar.gz" LICENSE-* -C target/release tiebeam-operator
       - name: Push the images
         env:
@@ -86,6 +91,7 @@ jobs:
           path: |
             *.tar.gz
             *.deb
+            *.whl
 
   # If this job fails or runs out of time, run it again: it continues after the crates that are published.
   publish-crates:

@@ -49,7 +49,7 @@ workflow-cases: ## run the recorded executions of AWS Step Functions in the fold
 JOBS ?= 3
 INTEGRATIONS := kubernetes-integration map-integration backup-integration alerts-integration mirror-integration docker-integration \
 	kafka-integration services-integration hosting-integration rabbitmq-integration graph-integration small-programs package-integration \
-	models-integration map-scale new-test schemas-integration actionlint
+	models-integration map-scale new-test python-first-minute schemas-integration actionlint
 TIMED_INTEGRATIONS := bench-models modules-integration rabbitmq-scale
 # Runs the tests of one package. With -p, cargo would compile their dependencies again, with fewer features.
 test-package = cargo nextest run --locked --tests --features $(FEATURES) -E 'package($(1))'
@@ -121,9 +121,12 @@ modules-integration: program ## follow the guide of modules with a compiler for 
 	testbed/suites/modules/build-modules.sh
 	testbed/suites/modules/modules-test.py $(PROGRAM)
 
-new-test: program ## run both applications of `tiebeam new`, the Rust one with the newest dependencies; use a context whose first node fails
+new-test: program ## run the YAML and Rust applications of `tiebeam new`, the latter with the newest dependencies; use a context whose first node fails
 	testbed/suites/manual/new-application.py $(PROGRAM)
 	testbed/suites/manual/new-application.py $(PROGRAM) --language rust --target-dir target/new-application
+
+python-first-minute: $(if $(WHEELS),,dist) ## install the wheels without Rust, and time the way to a finished workflow; WHEELS=DIR has other wheels
+	testbed/suites/python/first-minute.py $(or $(WHEELS),$(TARGET)/dist)
 
 rabbitmq-integration: program test-tools ## test the bridges against a real RabbitMQ, and move 300,000 messages through a topic under faults
 	testbed/suites/bridges/setup-rabbitmq.sh
