@@ -53,6 +53,9 @@ bench-durable: ## measure durable actors beside keys and PostgreSQL; table, and 
 	$(call build-testbed,bench-durable)
 	$(TARGET)/release/bench-durable $(ARGS)
 
+bench-python: program ## measure workflows and durable calls in Python beside DBOS; table, and target/bench/python.json; ARGS="--seconds 1"
+	testbed/bench/python/bench-python.py $(PROGRAM) $(ARGS)
+
 bench-foundation: ## measure settings, events and metrics; table, and target/bench/foundation.json; memory with ARGS="--soak 10" or ARGS="--idle OLD NEW"
 	$(call build-testbed,bench-foundation)
 	$(TARGET)/release/bench-foundation $(ARGS)

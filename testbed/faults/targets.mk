@@ -40,6 +40,9 @@ workflow-kills: ## kill the owner of running workflows 20 times; show pauses, lo
 	$(call build-testbed,bench-workflow)
 	$(TARGET)/release/bench-workflow kills $(ARGS)
 
+python-flights: program ## send all flights through actors and sagas in Python, under kills and an update; exact totals; ARGS="--flights 10000"
+	testbed/faults/python/python-flights.py $(PROGRAM) $(ARGS)
+
 service-faults: ## call deployments in a testbed while they are updated, nodes are killed and the network is split
 	cargo build --release --locked -p tiebeam-cli
 	testbed/suites/services/service-faults.py --bin $(TARGET)/release/tiebeam $(ARGS)
