@@ -72,6 +72,12 @@ async def waits(wf: Wf) -> int:
 
 
 @app.workflow
+async def deadly(wf: Wf, name: str) -> None:
+    await wf.call(gated, name)
+    os._exit(7)
+
+
+@app.workflow
 async def buggy(wf: Wf) -> None:
     raise LookupError("<b>no such thing</b>")
 

@@ -63,7 +63,7 @@ async def follow(wf: Wf, seed: int, depth: int, course: list[str]) -> None:
             await wf.sleep(chance.randrange(3))
             course.append(f"slept {seed}")
         case 8:
-            course.append(f"{await wf.patched(str(seed % 3))} {await wf.now()}")
+            course.append(f"{wf.patched(str(seed % 3))} {await wf.now()}")
         case _:
             try:
                 course.append(str(await wf.call(work, seed)))

@@ -2,7 +2,7 @@
 
 import contextlib
 import random
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, make_dataclass
 from datetime import UTC, datetime, timedelta
 from typing import Literal
 
@@ -328,6 +328,7 @@ def test_declarations_that_cannot_work_are_refused():
 
     refuses("must be a dataclass", type("Plain", (), {}))
     refuses("give each field a default", WithoutDefault)
+    refuses("differs each time", make_dataclass("Random", [("id", float, field(default_factory=random.random))]))
     refuses("its default must be None", LosesNone)
     with pytest.raises(tiebeam.ConfigurationError, match="can't wait"):
 

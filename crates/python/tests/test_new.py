@@ -14,8 +14,8 @@ from conftest import SOURCES, Node, wait_until
 LONGEST_NAME = "a" * 40
 
 
-def new(directory):
-    subprocess.run([os.environ["TIEBEAM_BINARY"], "new", directory], check=True)
+def new(directory, **variables):
+    subprocess.run([os.environ["TIEBEAM_BINARY"], "new", directory], env={**os.environ, **variables}, check=True)
     return directory
 
 
@@ -42,8 +42,26 @@ def installed_node(tmp_path, monkeypatch):
 
 
 def test_application_passes_its_own_tests(tmp_path):
-    variables = {**os.environ, "PYTHONPATH": str(SOURCES)}
-    subprocess.run([sys.executable, "-m", "pytest"], cwd=new(tmp_path / "shop"), env=variables, check=True)
+    variables = {"PYTHONPATH": str(SOURCES), "PATH": str(Path(sys.executable).parent)}
+    directory = new(tmp_path / "shop", **variables)
+    assert (directory / "app.py").exists()
+    subprocess.run([sys.executable, "-m", "pytest"], cwd=directory, env={**os.environ, **variables}, check=True)
+
+
+def test_machine_without_the_package_gets_an_application_that_needs_none(tmp_path):
+    directory = new(tmp_path / "shop", PATH=str(tmp_path))
+    assert (directory / "order.asl.yaml").exists()
+    assert not (directory / "app.py").exists()
+
+
+def test_apply_shows_why_the_program_for_a_route_does_not_start(installed_node, tmp_path):
+    directory = new(tmp_path / "shop")
+    (directory / "app.py").write_text("import missing_package\n")
+
+    done = installed_node.try_run("apply", directory)
+    assert done.returncode != 0
+    assert "No module named 'missing_package'" in done.stderr
+    assert "routes/shop-orders may need the code of shop" in done.stderr
 
 
 def test_two_applications_share_a_new_cluster(installed_node, tmp_path):

@@ -10,7 +10,7 @@ import urllib.request
 
 import pytest
 from conftest import SOURCES, TESTS, Node, wait_until
-from faulty_app import Counter, buggy, quick, two_steps, waits
+from faulty_app import Counter, buggy, deadly, quick, two_steps, waits
 
 import tiebeam
 
@@ -217,9 +217,18 @@ def test_deployment_is_restarted_and_updated_without_repeating_a_finished_step(n
 def test_method_that_crashes_its_program_fails_in_the_end_and_others_go_on(node, client, tmp_path):
     with deployed(node, tmp_path):
         assert client.actor(Counter, "bystander").add() == 1
-        with pytest.raises(tiebeam.RequestError, match="it has crashed or blocked its program 3 times"):
+        with pytest.raises(tiebeam.RequestError, match="it has crashed its program, or taken more than 10s, 3 times"):
             client.actor(Counter, "poisoned").crash()
         assert [client.actor(Counter, key).add() for key in ("bystander", "poisoned")] == [2, 1]
+
+
+def test_workflow_that_crashes_its_program_repeats_no_step_and_is_stuck_in_the_end(node, client, traces):
+    with deployed(node, traces.folder):
+        traces.open_gate("d")
+        with pytest.raises(tiebeam.WorkflowFailed, match="is stuck: code has crashed or blocked its program 3 times"):
+            client.run(deadly, "d", timeout=90)
+        assert len(traces.attempts("d")) == 1
+        assert client.run(quick, 0) == "1"
 
 
 def test_routes_and_schedules_reach_the_code(node, client, tmp_path):

@@ -14,8 +14,10 @@ import time
 import uuid
 from dataclasses import dataclass, field
 from datetime import date, datetime
+from decimal import Decimal
 from pathlib import Path
 
+import pydantic
 import pytest
 
 import tiebeam
@@ -56,6 +58,14 @@ class Ticket:
     id: uuid.UUID = field(default_factory=uuid.uuid4)
 
 
+class Stamp(pydantic.BaseModel):
+    at: datetime = pydantic.Field(default_factory=datetime.now)
+
+
+class Label(pydantic.BaseModel):
+    id: uuid.UUID = pydantic.Field(default_factory=uuid.uuid4)
+
+
 async def mistake(wf: Wf, name: str) -> None:
     def closure() -> str:
         return name
@@ -75,6 +85,10 @@ async def mistake(wf: Wf, name: str) -> None:
             uuid.uuid4()
         case "Ticket":
             Ticket()
+        case "Stamp":
+            Stamp()
+        case "Label":
+            Label()
         case "read_text":
             Path(os.devnull).read_text()
         case "getaddrinfo":
@@ -104,7 +118,7 @@ async def careless(wf: Wf, name: str) -> None:
 
 
 MISTAKES = ["time", "now", "today", "sleep", "choice", "uuid4", "Ticket", "read_text", "getaddrinfo", "run", "start"]
-MISTAKES += ["to_thread", "loop().time", "as_completed", "wait", "call"]
+MISTAKES += ["Stamp", "Label", "to_thread", "loop().time", "as_completed", "wait", "call"]
 
 
 def test_each_mistake_is_stopped_at_its_line_even_if_the_code_catches_that(kit):
@@ -258,3 +272,64 @@ def test_changed_code_is_stuck_with_its_line_instead_of_getting_the_result_of_an
     reason = stuck_reason(handle)
     assert reason.startswith("code changed: note#1 was recorded with input ") and place(book.function, "wf.call") in reason
     assert effects == ["old"]
+
+
+@app.workflow
+async def odd_delay(wf: Wf) -> None:
+    await asyncio.sleep(Decimal("1.5"))
+
+
+def test_value_that_a_timer_cannot_take_concerns_only_its_instance(kit):
+    assert "test_replays.py" in stuck_reason(kit.start(odd_delay))
+    assert kit.run(harmless)
+
+
+class ClosesASocket:
+    def __del__(self):
+        time.time()
+
+
+@app.workflow
+async def allocates(wf: Wf) -> int:
+    garbage = ClosesASocket()
+    garbage.cycle = garbage
+    del garbage
+    return len([[] for _ in range(100_000)])
+
+
+def test_finalizers_of_garbage_do_not_count_as_the_workflows_code(kit):
+    assert kit.run(allocates) == 100_000
+
+
+def test_new_patch_does_not_change_the_order_of_tasks_in_a_set(kit):
+    def deploy(is_patched):
+        version = tiebeam.App()
+
+        @version.workflow
+        async def waits_for_tasks(wf: Wf, padding: int) -> None:
+            await asyncio.gather(*(wf.now() for _ in range(padding)))
+            assert not (is_patched and wf.patched("new"))
+            done, _ = await asyncio.wait([asyncio.create_task(wf.call(note, number)) for number in range(3)])
+            for task in done:
+                await wf.call(note, task.result(), name="second")
+            await wf.receive("go")
+
+        kit.restart(version)
+        return waits_for_tasks
+
+    workflow = deploy(is_patched=False)
+    handles = [kit.start(workflow, padding) for padding in range(8)]
+    deploy(is_patched=True)
+    for handle in handles:
+        handle.signal("go")
+        handle.result()
+
+
+@app.workflow
+async def takes_a_label(wf: Wf, label: Label) -> None: ...
+
+
+def test_input_that_gets_a_random_default_is_refused(kit):
+    kit.run(takes_a_label, Label())
+    with pytest.raises(WorkflowFailed, match="a missing field has another default each time"):
+        kit.run(takes_a_label, {})

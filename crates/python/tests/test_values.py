@@ -7,7 +7,7 @@ import math
 from dataclasses import dataclass, field
 from datetime import UTC, date, datetime, timedelta
 from decimal import Decimal
-from typing import Any, Literal, NotRequired, TypedDict
+from typing import Annotated, Any, Literal, NotRequired, TypedDict
 from uuid import UUID
 
 import pydantic
@@ -16,7 +16,7 @@ import pytest
 from tiebeam import ConfigurationError, UnfitValue
 from tiebeam._json import dumps, encode, loads
 from tiebeam._schema import schema
-from tiebeam._types import STRICT, decode
+from tiebeam._types import STRICT, decode, read_back
 
 
 class Colour(enum.Enum):
@@ -59,6 +59,8 @@ class Tree:
         (int, 2**64 - 1),
         (int, -(2**63)),
         (float, 0.1),
+        (list[float | int], [1, 1.0]),
+        (list[int | float], [1, 1.0]),
         (str, 'a "b"\n\u2028\0 ü 🙂'),
         (bytes, b"\x00\xff"),
         (datetime, datetime(2020, 1, 2, 3, 4, 5, 678901, tzinfo=UTC)),
@@ -138,6 +140,8 @@ def test_unknown_field_is_refused_only_where_it_would_be_lost(hint, data):
 def test_union_whose_classes_look_alike_is_refused():
     with pytest.raises(ConfigurationError, match="JSON can't tell a Tree from a Opened"):
         STRICT.of(Tree | Opened)
+    with pytest.raises(ConfigurationError, match="JSON can't tell a datetime from a date"):
+        STRICT.of(datetime | date)
 
 
 def test_schema_names_the_required_fields():
@@ -150,3 +154,43 @@ def test_schema_names_the_required_fields():
         },
         "required": ["name"],
     }
+
+
+class Secret(pydantic.BaseModel):
+    key: pydantic.SecretStr
+
+
+class Renamed(pydantic.BaseModel):
+    name: str = pydantic.Field("none", serialization_alias="firstName")
+
+
+class Hashed(pydantic.BaseModel):
+    password: Annotated[str, pydantic.AfterValidator(lambda text: f"hash:{text}")]
+
+
+class BigLine(Line):
+    weight: int
+
+
+@dataclass
+class Scaled:
+    cents: int
+
+    def __post_init__(self):
+        self.cents *= 100
+
+
+@pytest.mark.parametrize(
+    ("hint", "value", "error"),
+    [
+        (Secret, Secret(key="hunter2"), "key: this Secret would come back from JSON with another value"),
+        (Renamed, Renamed(name="Ada"), "name: this Renamed would come back"),
+        (Hashed, Hashed(password="x"), "password: this Hashed would come back"),
+        (Line, BigLine(itemName="a", weight=1), "the model has no field 'weight'"),
+        (list[Scaled], [Scaled(1)], "[0].cents: 100 would come back as 10000"),
+    ],
+)
+def test_value_that_would_come_back_changed_is_refused(hint, value, error):
+    with pytest.raises(UnfitValue) as raised:
+        read_back(hint, encode(value))
+    assert str(raised.value).startswith(error)

@@ -55,7 +55,7 @@ def forget(number: int) -> None: ...
 @app.workflow
 async def order(wf: tiebeam.Wf, number: int) -> tuple[int, int]:
     results = await asyncio.gather(wf.call(double, number, undo=forget), wf.call(double, number + 1))
-    if await wf.patched("approval"):
+    if wf.patched("approval"):
         await wf.receive("approve", int, within=60)
     return results
 

@@ -3,9 +3,10 @@
 import asyncio
 import threading
 import time
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
 
+import pydantic
 import pytest
 
 import tiebeam
@@ -301,6 +302,39 @@ def test_only_the_calls_that_took_effect_are_undone(kit):
     assert [kit.state(Purse, key) for key in ("from", "to")] == [Purse(7), Purse(13)]
 
 
+@app.workflow
+async def stops_waiting_for_a_call(wf: Wf) -> None:
+    call = asyncio.create_task(wf.actor(Purse, "from", undo=lambda purse: purse.add(3)).add(-3))
+    await wf.now()
+    call.cancel()
+    await wf.sleep(timedelta(days=3))
+    raise tiebeam.Abort("too late")
+
+
+def test_cancelled_call_is_undone_once_after_the_actor_has_forgotten_its_key(kit):
+    assert failure_of(kit.start(stops_waiting_for_a_call))[0] == "compensated"
+    assert kit.state(Purse, "from") == Purse(10)
+
+
+@app.workflow
+async def takes_and_fails(wf: Wf) -> None:
+    await wf.actor(Purse, "from", undo=lambda purse: purse.add(5)).add(-5)
+    raise tiebeam.Abort(await wf.receive("fail", str))
+
+
+def test_refused_undo_makes_the_instance_stuck_and_a_retry_asks_again(kit):
+    handle = kit.start(takes_and_fails)
+    kit.actor(Purse, "from").add(10)
+    handle.signal("fail", "now")
+    status, error = failure_of(handle)
+    assert status == "stuck" and error.endswith('the actor has refused to undo the call: "out of range"')
+
+    kit.actor(Purse, "from").add(-10)
+    handle.retry()
+    assert failure_of(handle)[0] == "compensated"
+    assert kit.state(Purse, "from") == Purse(10)
+
+
 async def speak(words: list[str]) -> str:
     for word in words:
         current_step().notify(word)
@@ -327,7 +361,7 @@ def order_app(is_patched):
     version = tiebeam.App()
 
     async def branch(wf: Wf, flight: str) -> None:
-        if is_patched and flight == "a" and await wf.patched("extra"):
+        if is_patched and flight == "a" and wf.patched("extra"):
             await wf.call(hold, "extra")
         await wf.call(hold, flight)
 
@@ -390,9 +424,72 @@ def test_result_that_cannot_be_kept_makes_the_instance_stuck(kit):
     status, error = failure_of(kit.start(bad_result, False))
     assert status == "stuck" and error.endswith("can't be recorded: nan is not a finite number")
     status, error = failure_of(kit.start(bad_result, True))
-    assert status == "stuck" and "doesn't fit the code: expected int, found 'seven'" in error
+    assert status == "stuck" and error.endswith("can't be recorded: expected int, found 'seven'")
 
 
 def test_wait_in_vain_fails_the_test(kit):
     with pytest.raises(KitError, match="does the workflow wait for a signal"):
         kit.run(many, 0)
+
+
+@app.workflow
+async def forgetful(wf: Wf, makes_a_task: bool) -> None:
+    call = wf.call(hold, "a")
+    if makes_a_task:
+        asyncio.create_task(call)
+
+
+@pytest.mark.parametrize("makes_a_task", [False, True])
+def test_forgotten_await_makes_the_instance_stuck(kit, makes_a_task):
+    status, error = failure_of(kit.start(forgetful, makes_a_task))
+    assert status == "stuck" and error.startswith("code ends before the operation at test_workflows.py:")
+
+
+@dataclass
+class OldItem:
+    sku: str
+
+
+@dataclass
+class NewItem(OldItem):
+    count: int = 1
+    tags: list[str] = field(default_factory=list)
+
+
+class NewModel(pydantic.BaseModel):
+    sku: str
+    count: int = 1
+
+
+@pytest.mark.parametrize("new_type", [NewItem, NewModel])
+def test_class_in_the_arguments_of_steps_calls_and_children_can_gain_a_field(kit, new_type):
+    def deploy(item_type):
+        version = tiebeam.App()
+
+        @version.durable(kind="shelf")
+        @dataclass
+        class Shelf:
+            @tiebeam.call
+            def put(self, item: item_type) -> None: ...
+
+        @version.workflow
+        async def packs(wf: Wf, item: item_type) -> None: ...
+
+        @version.workflow
+        async def ships(wf: Wf, item: item_type) -> str:
+            await wf.call(describe, [item] * 1000)
+            await wf.actor(Shelf, "a").put(item)
+            await wf.child(packs, item)
+            return await wf.receive("go", str)
+
+        kit.restart(version)
+        return ships
+
+    handle = kit.start(deploy(OldItem), OldItem("pear"))
+    deploy(new_type)
+    handle.signal("go", "shipped")
+    assert handle.result() == "shipped"
+
+
+def describe(items: list[object]) -> int:
+    return len(items)

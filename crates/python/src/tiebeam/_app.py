@@ -105,7 +105,9 @@ class App:
             return lambda function: self._add_workflow(function, name)
         return self._add_workflow(function, name)
 
-    def run(self, addresses: str | Sequence[str] | None = None, *, token: str | None = None, context: str | None = None) -> None:
+    def run(
+        self, addresses: str | Sequence[str] | None = None, *, token: str | None = None, context: str | None = None, ca: str | None = None
+    ) -> None:
         """Serve the cluster until SIGTERM, Ctrl-C or `stop`. Steps in progress get time to finish then.
 
         A deployment serves the node that has started it. Any other program finds the cluster as the command `tiebeam`
@@ -118,16 +120,18 @@ class App:
         if parent is not None:
             self._runner.run_deployed(parent)
         else:
-            self._runner.run_remote(Cluster.find(addresses, token=token, context=context))
+            self._runner.run_remote(Cluster.find(addresses, token=token, context=context, ca=ca))
 
     def stop(self) -> None:
         """Make `run` return, from another thread."""
         if self._runner is not None:
             self._runner.stop()
 
-    def replay(self, addresses: str | Sequence[str] | None = None, *, token: str | None = None, context: str | None = None) -> ReplayReport:
+    def replay(
+        self, addresses: str | Sequence[str] | None = None, *, token: str | None = None, context: str | None = None, ca: str | None = None
+    ) -> ReplayReport:
         """Run the workflows through the journals of all unfinished instances, before a deployment. No step runs."""
-        report = Runner(self._code, "replay").replay(Cluster.find(addresses, token=token, context=context))
+        report = Runner(self._code, "replay").replay(Cluster.find(addresses, token=token, context=context, ca=ca))
         decoded: ReplayReport = decode(ReplayReport, report)
         return decoded
 

@@ -104,10 +104,20 @@ def field_names(cls: Any) -> tuple[str, ...]:
 
 
 def _dump_model(model: Any) -> Any:
+    """A model may hide, rename or change its fields when it is written or read."""
     try:
-        return model.model_dump(mode="json", by_alias=True, round_trip=True)
+        data = model.model_dump(mode="json", by_alias=True, round_trip=True)
+        again = type(model).model_validate_json(dumps(data))
     except ValueError as error:
-        raise UnfitValue(str(error)) from None
+        raise UnfitValue(" ".join(str(error).split())) from None
+
+    if again != model:
+        changed = [name for name in type(model).model_fields if getattr(again, name) != getattr(model, name)]
+        reason = f"this {type(model).__qualname__} would come back from JSON with another {'value' if changed else 'private attribute'}"
+        raise UnfitValue(
+            f"{reason}; hint: is it secret, excluded, renamed, or changed by a validator?", f".{changed[0]}" if changed else ""
+        )
+    return data
 
 
 def _items(items: Iterable[object], depth: int) -> list[Any]:

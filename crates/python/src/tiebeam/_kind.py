@@ -11,7 +11,7 @@ from typing import Any, TypeVar, overload
 
 from tiebeam._hints import Field, allows_none, annotations_of
 from tiebeam._json import encode, is_model
-from tiebeam._types import STRICT
+from tiebeam._types import STRICT, check_unchanged
 from tiebeam.errors import ConfigurationError, UnfitValue
 
 Function = TypeVar("Function", bound=Callable[..., Any])
@@ -89,10 +89,13 @@ class Method:
         self._readers = {field.name: STRICT.of(field.hint) for field in self.parameters}
         self._required = [(field.name, allows_none(field.hint)) for field in self.parameters if not field.has_default]
 
-    def write_arguments(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> dict[str, Any]:
-        """Return the given arguments by name, as plain JSON data. Defaults are left to the code that takes the call."""
-        arguments: dict[str, Any] = encode(self._signature.bind(*args, **kwargs).arguments)
-        self.read_arguments(arguments)
+    def bind(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> dict[str, Any]:
+        """Return the given arguments by name. Defaults are left to the code that takes the call."""
+        return self._signature.bind(*args, **kwargs).arguments
+
+    def write_arguments(self, given: dict[str, Any]) -> dict[str, Any]:
+        arguments: dict[str, Any] = encode(given)
+        check_unchanged(arguments, encode(self.read_arguments(arguments)))
         return arguments
 
     def read_arguments(self, data: Any) -> dict[str, Any]:

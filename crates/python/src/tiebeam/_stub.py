@@ -19,6 +19,8 @@ class Invocation:
     arguments: dict[str, Any]
     reply: Any
     """The type of the reply."""
+    given: dict[str, Any]
+    """The arguments as the caller has them."""
 
     def to_json(self, key: str) -> dict[str, Any]:
         return {"kind": self.kind, "key": key, "method": self.method, "arguments": self.arguments}
@@ -43,13 +45,18 @@ class Stub:
 
         target = self.__target
         if isinstance(target, str):
-            return lambda **kwargs: self.__send(Invocation(kind_name(target), name, encode(kwargs), Any))
+            return lambda **kwargs: self.__send(Invocation(kind_name(target), name, encode(kwargs), Any, kwargs))
 
         kind = kind_of(target)
         method = kind.methods.get(name)
         if method is None:
             raise AttributeError(f"{target.__qualname__} has no method {name} with @call or @read, only {list(kind.methods)}")
-        return lambda *args, **kwargs: self.__send(Invocation(kind.name, name, method.write_arguments(args, kwargs), method.reply_hint))
+
+        def call(*args: Any, **kwargs: Any) -> Any:
+            given = method.bind(args, kwargs)
+            return self.__send(Invocation(kind.name, name, method.write_arguments(given), method.reply_hint, given))
+
+        return call
 
 
 def kind_name(target: type | str) -> str:

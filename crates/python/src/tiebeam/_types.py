@@ -5,6 +5,7 @@ from __future__ import annotations
 import base64
 import collections.abc
 import dataclasses
+import functools
 import itertools
 import types
 import typing
@@ -42,6 +43,10 @@ COLLECTIONS: dict[Any, Callable[[list[Any]], Any]] = {
 }
 
 MAPPINGS = (dict, collections.abc.Mapping, collections.abc.MutableMapping)
+
+
+class _Number:
+    """Stands for `int | float`, whose values stay what they are."""
 
 
 class Readers:
@@ -104,6 +109,10 @@ class Readers:
     def _union(self, hint: Any) -> Reader:
         members = alternatives(hint)
         _check_distinct([member for member in members if is_record(member)])
+        _check_one_text(members)
+        if int in members and float in members:
+            members = tuple(member for member in members if member not in (int, float)) + (_Number,)
+
         is_optional = types.NoneType in members
         readers = [self.of(member) for member in members if member is not types.NoneType]
 
@@ -194,11 +203,23 @@ def decode(hint: Any, data: Any) -> Any:
 def decode_payload(hint: Any, data: Any) -> Any:
     """As `decode`, for an input or a signal. The command sends `{}` if it is given no value."""
     try:
-        return decode(hint, data)
+        value = decode(hint, data)
     except UnfitValue:
         if data == {} and allows_none(hint):
             return None
         raise
+
+    if encode(value) != encode(decode(hint, data)):
+        raise UnfitValue("a missing field has another default each time, so replays would differ; hint: send that field")
+    return value
+
+
+def read_back(hint: Any, data: Any) -> Any:
+    """Read data that is about to be stored, and refuse it unless that gives the value that was written."""
+    # The copy keeps users' code from changing the data through a field without a type.
+    value = STRICT.of(hint)(encode(data))
+    check_unchanged(data, encode(value))
+    return value
 
 
 def _expect(cls: type, data: Any) -> Any:
@@ -234,6 +255,7 @@ _SCALARS: dict[Any, Reader] = {
     types.NoneType: lambda data: _expect(types.NoneType, data),
     bool: lambda data: _expect(bool, data),
     str: lambda data: _expect(str, data),
+    _Number: lambda data: data if type(data) is float else _expect(int, data),
     int: _read_integer,
     float: _read_float,
     timedelta: _read_duration,
@@ -318,6 +340,12 @@ def _check_distinct(records: list[Any]) -> None:
             )
 
 
+def _check_one_text(members: tuple[Any, ...]) -> None:
+    texts = [member.__name__ for member in members if member is str or member in _FROM_TEXT]
+    if len(texts) > 1:
+        raise ConfigurationError(f"JSON can't tell a {texts[0]} from a {texts[1]}, since both are text; hint: choose one")
+
+
 def _tags(cls: Any) -> dict[str, set[Any]]:
     hints = {field.name: unwrapped(field.hint) for field in fields_of(cls)}
     return {name: set(typing.get_args(hint)) for name, hint in hints.items() if typing.get_origin(hint) is typing.Literal}
@@ -333,3 +361,16 @@ def _check_nothing_lost(read: Any, kept: Any) -> None:
     elif isinstance(read, list) and isinstance(kept, list):
         for value, kept_value in zip(read, kept, strict=False):
             _check_nothing_lost(value, kept_value)
+
+
+def check_unchanged(written: Any, again: Any) -> None:
+    """Compare data with what came of reading and writing it again. That may have gained fields."""
+    if written == again:
+        return
+    if isinstance(written, dict) and isinstance(again, dict):
+        for name, value in written.items():
+            _read_field(functools.partial(check_unchanged, value), name, again.get(name))
+    elif isinstance(written, list) and isinstance(again, list) and len(written) == len(again):
+        _read_items([functools.partial(check_unchanged, value) for value in written], again)
+    else:
+        raise UnfitValue(f"{written!r:.60} would come back as {again!r:.60}; hint: does __post_init__ change it?")

@@ -58,8 +58,8 @@ fn problems(overview: Overview, may_be_restarting: impl Fn(&str) -> bool) -> Vec
             continue;
         }
         let remedy = format!(
-            "start a node with the code, or delete the actors; if their type was renamed, write \
-             #[tiebeam::durable(kind = {kind:?})]"
+            "start a node or program with the code, or delete the actors; if their type was renamed, write \
+             #[tiebeam::durable(kind = {kind:?})] in Rust, or kind={kind:?} in Python"
         );
         if messages + timers > 0 {
             let what = format!("the durable actors {kind} have messages or timers, and no node has their code");

@@ -13,7 +13,7 @@ use futures::future::join;
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::value::RawValue;
 use tiebeam_durable_code::json::shortened;
-use tiebeam_world::{lock, sleep, timeout};
+use tiebeam_world::{lock, now, sleep, timeout};
 use tokio::io::{AsyncBufRead, AsyncBufReadExt as _, AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::io::{BufReader, BufWriter};
 use tokio::sync::{Notify, mpsc, oneshot, watch};
@@ -136,7 +136,7 @@ impl Connection {
 
     /// Ends the connection, unless it has ended already.
     pub(crate) fn end(&self, reason: SessionEnd) -> Ended {
-        self.0.end.send_if_modified(|end| end.is_none() && end.replace(reason).is_none());
+        self.0.end.send_modify(|end| _ = end.get_or_insert(reason));
         // Dropped outside the lock, since a sink may hold the last reference to a run.
         let open = std::mem::take(&mut lock(&self.0.requests).open);
         drop(open);
@@ -157,6 +157,7 @@ impl Connection {
 
     /// Pings the program, and ends the connection once it has answered nothing for `hang_timeout`.
     pub(crate) async fn watch_for_hang(&self, hang_timeout: Duration) -> Ended {
+        let mut overtaken = None;
         loop {
             sleep(PING_INTERVAL.min(hang_timeout / 4)).await;
 
@@ -171,7 +172,22 @@ impl Connection {
                     Err(_) => return self.end(SessionEnd::Hung(hang_timeout)),
                 }
             }
+
+            // A program that answers pings may still have forgotten a turn, whose instance would wait for ever.
+            match (self.oldest_request(), overtaken) {
+                (Some(id), Some((earlier, since))) if id == earlier => {
+                    if now().since(since) > hang_timeout {
+                        return self.end(SessionEnd::OutOfTurn(format!("request {id} is still open after later ones")));
+                    }
+                }
+                (oldest, _) => overtaken = oldest.map(|id| (id, now())),
+            }
         }
+    }
+
+    /// Returns the oldest open request that is no attempt.
+    fn oldest_request(&self) -> Option<u64> {
+        lock(&self.0.requests).open.iter().find(|(_, open)| open.notices.is_none()).map(|(id, _)| *id)
     }
 
     fn send(

@@ -19,11 +19,12 @@ use tokio::runtime::{Builder, Handle};
 use self::commands::{Command, CommandError};
 use crate::connection::Connection;
 use crate::error::SessionEnd;
-use crate::jobs::{self, Suspects};
+use crate::jobs;
 use crate::limits::CONNECT_TIME_MAX;
 use crate::listener::Listener;
 use crate::protocol::{Json, NodeMessage};
 use crate::proxy;
+use crate::suspects::{Admission, Suspects};
 
 struct Kit {
     engines: DurableTestKit,
@@ -100,8 +101,9 @@ impl Kit {
 
         let connection = Connection::open(Box::new(stream), Some(Box::new(move |limit| hold_clock(&runtime, limit))));
         let manifest = connection.greet().await?;
-        let code = jobs::hosted_code(connection.clone(), manifest.kinds, Suspects::default());
-        let registry = proxy::registry(&connection, &manifest.workflows, self.engines.durable_actors());
+        let admission = Admission::new(Suspects::default());
+        let code = jobs::hosted_code(connection.clone(), manifest.kinds, admission.clone());
+        let registry = proxy::registry(&connection, &admission, &manifest.workflows, self.engines.durable_actors());
         let restarted = tiebeam_durable::restart_with_hosted(&mut self.engines, &self.system, code, registry).await;
         restarted.map_err(|reason| SessionEnd::Host(reason.to_string()))?;
 

@@ -28,6 +28,7 @@ mod protocol;
 mod proxy;
 mod sdk_host;
 mod session;
+mod suspects;
 #[cfg(test)]
 mod tests;
 

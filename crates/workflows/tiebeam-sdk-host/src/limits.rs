@@ -14,8 +14,12 @@ pub const HANG_TIMEOUT_MAX: Duration = Duration::from_secs(60 * 60);
 /// Maximum number of requests that a program leaves unanswered. If exceeded: its connection ends.
 pub const OPEN_REQUESTS_MAX: usize = 1_000_000;
 
-/// How often one call of a method may crash or hang its program. If exceeded: the method fails.
+/// How often in a row one call of a method, or one turn of a workflow, may crash or block its program. If exceeded: the
+/// method fails, or the instance is stuck.
 pub const CRASHES_MAX: u32 = 3;
+
+/// How often in a row a program may end during one step. If exceeded: the instance is stuck.
+pub const STEP_LOSSES_MAX: u32 = 8;
 
 /// Maximum number of operations in a row for which a workflow doesn't have to wait. If exceeded: the instance is stuck.
 pub const TURNS_WITHOUT_WAIT_MAX: u32 = 200_000;

@@ -42,11 +42,16 @@ pub(crate) enum Request<'a> {
         id: &'a str,
         run_number: u32,
         input: &'a RawValue,
+        /// The patches that the journal has.
+        patches: &'a [String],
+        /// Whether this turn gets further patches.
+        is_new: bool,
     },
     Resume {
         run: u64,
         operation: u64,
         outcome: &'a Outcome,
+        is_new: bool,
     },
     /// Asks whether the code can read the payload of a signal.
     Check {

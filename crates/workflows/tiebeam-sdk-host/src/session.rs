@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures::future::select_all;
 use serde_json::json;
-use tiebeam_actor::{ExitReason, Pid, System};
+use tiebeam_actor::{ExitReason, Pid, Supervisor, System};
 use tiebeam_cluster::Cluster;
 use tiebeam_durable::DurableActors;
 use tiebeam_workflow::{Dispatcher, ReplayMismatch, Workflows};
@@ -13,10 +13,14 @@ use tiebeam_world::error_chain;
 
 use crate::connection::{Connection, Stream};
 use crate::error::SessionEnd;
-use crate::jobs::{self, Suspects};
+use crate::jobs;
 use crate::protocol::NodeMessage;
 use crate::protocol::manifest::{Kind, Manifest, Purpose};
 use crate::proxy;
+use crate::suspects::{Admission, Suspects};
+
+/// How long the instances of a program that has ended get to record their last outcomes.
+const RECORD_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The parts of a node through which programs reach the engines. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -92,6 +96,8 @@ impl Session {
             reason = self.work() => self.end(reason),
         }
 
+        // The outcomes that the program has got aren't all recorded yet, and their steps shouldn't be repeated.
+        self.dispatcher.hand_back_within(RECORD_TIMEOUT).await;
         self.end_hosts();
         self.connection.ended().await
     }
@@ -115,14 +121,15 @@ impl Session {
 
     async fn offer(&mut self, kinds: Vec<Kind>, workflows: &[String]) -> Result<(), ExitReason> {
         let Engines { system, cluster, workflows: client, actors, suspects } = &self.engines;
+        let admission = Admission::new(suspects.clone());
         if !kinds.is_empty() {
             let exposed = kinds.iter().filter(|kind| kind.is_exposed).map(|kind| kind.name.clone()).collect();
-            let code = jobs::hosted_code(self.connection.clone(), kinds, suspects.clone());
+            let code = jobs::hosted_code(self.connection.clone(), kinds, admission.clone());
             self.hosts.push(code.spawn(system, cluster.clone(), exposed).await?);
         }
 
         if !workflows.is_empty() {
-            let mut registry = proxy::registry(&self.connection, workflows, actors);
+            let mut registry = proxy::registry(&self.connection, &admission, workflows, actors);
             registry.set_dispatcher(self.dispatcher.clone());
             registry.set_workflows(client.clone());
             tiebeam_workflow::set_stream_sink(&mut registry, tiebeam_durable::stream_sink(actors));
@@ -141,7 +148,8 @@ impl Session {
     }
 
     async fn replay(&self, workflows: &[String]) -> SessionEnd {
-        let registry = proxy::registry(&self.connection, workflows, &self.engines.actors);
+        let admission = Admission::new(Suspects::default());
+        let registry = proxy::registry(&self.connection, &admission, workflows, &self.engines.actors);
         let report = match registry.replay(&self.engines.workflows).await {
             Ok(report) => report,
             Err(error) => return SessionEnd::Host(error_chain(&error)),
@@ -160,8 +168,15 @@ impl Session {
 
     /// The instances of a host end with it, and their leaders hand them out again.
     fn end_hosts(&self) {
+        // Without a runtime, the hosts have ended already.
+        if tokio::runtime::Handle::try_current().is_err() {
+            return;
+        }
+
         for host in &self.hosts {
-            self.engines.system.exit(*host, ExitReason::Kill);
+            // A stop goes to any actor, whatever the type of the address. It fails if the host has ended.
+            let host = self.engines.system.addr::<Supervisor>(*host);
+            drop(tiebeam_world::spawn("sdk.stop", async move { drop(host.stop(ExitReason::Shutdown).await) }));
         }
     }
 }

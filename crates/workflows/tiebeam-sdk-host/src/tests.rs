@@ -17,6 +17,7 @@ use crate::protocol::jobs::JobReply;
 use crate::protocol::manifest::Manifest;
 use crate::protocol::turns::{AttemptReply, CheckReply, Turn};
 use crate::protocol::{ProgramLine, Request};
+use crate::suspects::{Admission, Suspects};
 use crate::{jobs, proxy};
 
 /// The program's end of a connection.
@@ -65,15 +66,20 @@ fn operation(id: u64, action: Value) -> Value {
 }
 
 async fn kit_with(connection: &Connection) -> DurableTestKit {
+    kit_with_suspects(connection, Suspects::default()).await
+}
+
+async fn kit_with_suspects(connection: &Connection, suspects: Suspects) -> DurableTestKit {
+    let admission = Admission::new(suspects);
     let mut registry = None;
     let mut kit = DurableTestKit::start(&[], |actors| {
-        registry = Some(proxy::registry(connection, &["w".to_owned()], &actors).without_replay_checks());
+        registry = Some(proxy::registry(connection, &admission, &["w".to_owned()], &actors).without_replay_checks());
         tiebeam_workflow::Registry::new()
     })
     .await;
 
     let manifest: Manifest = serde_json::from_str(&manifest().to_string()).unwrap();
-    let code = jobs::hosted_code(connection.clone(), manifest.kinds, jobs::Suspects::default());
+    let code = jobs::hosted_code(connection.clone(), manifest.kinds, admission);
     let system = tiebeam_actor::System::new(tiebeam_wire::NodeId(2), tiebeam_wire::Incarnation(1));
     tiebeam_durable::restart_with_hosted(&mut kit, &system, code, registry.unwrap()).await.unwrap();
     kit
@@ -158,7 +164,7 @@ async fn turn_that_breaks_a_rule_ends_the_connection_and_records_nothing() {
         (json!({}), "a run neither ends nor waits"),
         (json!({"operations": [now(2), now(2)]}), "operation 2 follows operation 2"),
         (json!({"operations": [now(1)], "dropped": [7]}), "dropped operation 7 isn't open"),
-        (json!({"operations": [patch, now(2)]}), "is a patch, but not the last"),
+        (json!({"operations": [patch]}), "a run neither ends nor waits"),
         (json!({"operations": [operation(1, json!({"fly": {}}))]}), "malformed turn: unknown variant `fly`"),
     ] {
         let (connection, mut program) = connect();
@@ -171,6 +177,108 @@ async fn turn_that_breaks_a_rule_ends_the_connection_and_records_nothing() {
         kit.skip(Duration::from_secs(600)).await;
         let view = kit.workflows().status("i").await.unwrap().unwrap();
         assert_eq!((view.status, view.position), (Status::Running, 0));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn step_is_recorded_although_the_next_turn_is_lost() {
+    let (connection, mut program) = connect();
+    let kit = kit_with(&connection).await;
+    kit.workflows().start("i", "w", "").await.unwrap();
+    program.answer("begin", json!({"operations": [operation(1, json!({"step": {"name": "a", "input": 0}}))]})).await;
+    program.answer("attempt", json!({"value": 5})).await;
+    program.expect("resume").await;
+    drop(program);
+
+    kit.skip(Duration::ZERO).await;
+    let journal = kit.workflows().recorded_events("i").await.unwrap();
+    assert!(matches!(journal.last().unwrap().event, Event::StepCompleted { .. }), "{journal:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn step_that_keeps_ending_its_program_waits_ever_longer_and_is_stuck_in_the_end() {
+    let suspects = Suspects::default();
+    let mut waits = Vec::new();
+    let error = loop {
+        let (connection, mut program) = connect();
+        let kit = kit_with_suspects(&connection, suspects.clone()).await;
+        kit.workflows().start("i", "w", "").await.unwrap();
+        program
+            .answer("begin", json!({"operations": [operation(1, json!({"step": {"name": "a", "input": 0}}))]}))
+            .await;
+
+        let began = tiebeam_world::now();
+        if tiebeam_world::timeout(Duration::from_secs(600), program.expect("attempt")).await.is_err() {
+            break kit.workflows().status("i").await.unwrap().unwrap().error;
+        }
+        waits.push(tiebeam_world::now().since(began).as_secs());
+        drop(program);
+        kit.skip(Duration::ZERO).await;
+    };
+
+    assert!(
+        error.starts_with("code has crashed or blocked its program 8 times during the step a at app.py:1"),
+        "{error}"
+    );
+    assert!(waits.len() == 8 && waits[..2] == [0, 0] && waits[2..].iter().sum::<u64>() > 10, "{waits:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn code_that_never_waits_meets_the_limit_of_its_journal_early() {
+    let (connection, mut program) = connect();
+    let kit = kit_with(&connection).await;
+    kit.workflows().start("i", "w", "").await.unwrap();
+
+    let mut turns = 0;
+    let answer = json!({"answer": {"name": "a", "value": "x".repeat(100_000)}});
+    while let Some(id) = program.read().await.get("id") {
+        turns += 1;
+        program
+            .write(&json!({"id": id, "reply": {"operations": [operation(turns, answer.clone())]}}).to_string())
+            .await;
+        assert!(turns < 300, "the node holds {turns} answers");
+    }
+    kit.skip(Duration::ZERO).await;
+    assert_eq!(kit.workflows().status("i").await.unwrap().unwrap().status, Status::Stuck);
+}
+
+#[tokio::test(start_paused = true)]
+async fn method_that_takes_longer_than_the_engine_waits_fails_in_the_end() {
+    let (connection, mut program) = connect();
+    let kit = kit_with(&connection).await;
+    let slow_program = async {
+        loop {
+            let id = program.expect("jobs").await;
+            tiebeam_world::sleep(Duration::from_secs(11)).await;
+            program.write(&json!({"id": id, "reply": [{"results": [{"done": {"reply": 1}}]}]}).to_string()).await;
+        }
+    };
+
+    let actor = tiebeam_durable::ActorId::new("k", "a");
+    let call = kit.durable_actors().call_encoded(actor, ("look".to_owned(), b"{}"), None, Duration::from_secs(600));
+    let error = tokio::select! {
+        called = call => called.unwrap_err(),
+        never = slow_program => never,
+    };
+    assert!(error.to_string().ends_with("or taken more than 10s, 3 times"), "{error}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn program_that_answers_pings_but_forgets_a_turn_is_ended() {
+    let (connection, mut program) = connect();
+    let forgetful = async {
+        loop {
+            program.answer("ping", json!({})).await;
+        }
+    };
+    let watch = futures::future::join(
+        connection.ask::<IgnoredAny>(&Request::Jobs(&[]), "reply"),
+        connection.watch_for_hang(Duration::from_secs(60)),
+    );
+    tokio::select! {
+        biased;
+        _ = watch => assert!(connection.ended().await.to_string().ends_with("request 1 is still open after later ones")),
+        () = forgetful => {}
     }
 }
 
@@ -199,7 +307,8 @@ async fn cancellation_waits_for_the_turn_that_names_the_compensation() {
 
 #[tokio::test(start_paused = true)]
 async fn results_in_the_journal_match_golden_bytes() {
-    let call = json!({"call": {"call": {"kind": "k", "key": "a", "method": "look", "arguments": {}}}});
+    let call =
+        json!({"call": {"call": {"kind": "k", "key": "a", "method": "look", "arguments": {}}, "fingerprint": 0}});
     let (connection, mut program) = connect();
     let kit = kit_with(&connection).await;
     kit.workflows().start("i", "w", "").await.unwrap();
@@ -287,5 +396,5 @@ fn node_reads_every_answer_of_the_vectors() {
             other => assert_eq!(other, "ping"),
         }
     }
-    assert_eq!(replies, 23);
+    assert_eq!(replies, 22);
 }

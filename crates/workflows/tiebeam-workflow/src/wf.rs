@@ -50,6 +50,10 @@ use crate::typed::json;
 /// records of all releases.
 pub(crate) const UNREADABLE_INPUT_PREFIX: &str = "input doesn't fit workflow ";
 
+/// How two of the reasons begin for which a leader offers an instance to other code, before it lets it get stuck.
+pub(crate) const UNREADABLE_RESULT_PREFIX: &str = "recorded result of ";
+pub(crate) const DEADLY_CODE_PREFIX: &str = "code has crashed or blocked its program ";
+
 /// The context of a running workflow. Code must have all its effects in steps, which survive the loss of a node.
 ///
 /// Effects happen **at least once**: if a node dies before the outcome of an attempt is recorded, the next node repeats

@@ -47,7 +47,7 @@ pub(super) struct StartArgs {
     /// The version of the definition; without it the newest.
     #[arg(long)]
     version: Option<u32>,
-    /// The name is that of a workflow in code, compiled into the nodes.
+    /// The name is that of a workflow in code, in Rust or Python.
     #[arg(long, conflicts_with = "version")]
     code: bool,
     /// Wait until the instance has ended. The exit status is 1 if it didn't complete.

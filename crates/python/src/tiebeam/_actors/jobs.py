@@ -11,7 +11,7 @@ from tiebeam._actors.tx import Tx
 from tiebeam._json import dumps, encode, field_names, is_model
 from tiebeam._kind import Kind, Method
 from tiebeam._traceback import describe
-from tiebeam._types import STRICT
+from tiebeam._types import STRICT, read_back
 from tiebeam.errors import Refused, UnfitValue
 
 log = logging.getLogger("tiebeam")
@@ -92,7 +92,7 @@ class _Job:
             if self._kind.migrate is not None and state["version"] < self._kind.version:
                 data = encode(self._kind.migrate(state["version"], data))
             return self._read_state(data)
-        except Exception as error:
+        except (Exception, SystemExit) as error:
             what = "default state" if state is None else f"state of version {state['version']}"
             raise _Obstacle({"data": f"its {what} can't be read: {_reason(error)}"}) from None
 
@@ -100,13 +100,13 @@ class _Job:
         try:
             self._fold(self._job["events"])
             self._store()
-        except Exception as error:
+        except (Exception, SystemExit) as error:
             raise _Obstacle({"data": f"its events can't be folded: {_reason(error)}"}) from None
 
     def _call(self, method: Method, call: dict[str, Any]) -> dict[str, Any]:
         try:
             arguments = method.read_arguments(call["arguments"])
-        except Exception as error:
+        except (Exception, SystemExit) as error:
             raise _Obstacle({"arguments": _reason(error)}) from None
 
         tx = Tx(self._kind, self._job["key"], self._job["now_ms"], self._rows)
@@ -160,12 +160,11 @@ class _Job:
         """Take over the state. The next method gets it as it would be loaded, so nothing depends on where a job ends."""
         try:
             data = encode(self._actor)
-            # The second copy keeps the next method from changing the data through a field without a type.
-            self._actor = self._read_state(encode(data))
+            self._actor = read_back(self._kind.cls, data)
         except UnfitValue as error:
             raise UnfitValue(f"the state can't be stored: {error}") from None
         self._outcome["state"] = data
 
 
-def _reason(error: Exception) -> str:
+def _reason(error: BaseException) -> str:
     return str(error) if isinstance(error, UnfitValue) else describe(error)

@@ -10,7 +10,7 @@ from tiebeam._json import checked_text, encode
 from tiebeam._kind import Kind, kind_of
 from tiebeam._stub import Invocation, Stub
 from tiebeam._time import Duration, from_milliseconds, milliseconds, to_milliseconds
-from tiebeam._types import STRICT
+from tiebeam._types import STRICT, read_back
 from tiebeam._workflow import Workflow
 from tiebeam.errors import UnfitValue
 
@@ -31,7 +31,7 @@ class Tx:
         self.key = key
         """The key of this actor."""
         self.caller: str | None = None
-        """Whom the token of this call names. A call without a token for this actor has no caller."""
+        """Whom a browser's token for this actor names. All other calls have no caller."""
         self.missed_ticks = 0
         """How many ticks were left out before this one, if a timer of `every` calls the method."""
         self.effects: dict[str, Any] = {}
@@ -94,7 +94,7 @@ class Tx:
     def emit(self, event: object) -> None:
         """Add an event to the history of this actor. Followers get it after the commit, and `@fold` when the method returns."""
         data = encode(event)
-        STRICT.of(self._kind.event_hint)(data)
+        read_back(self._kind.event_hint, data)
         self._add("events", data)
 
     def notify(self, notice: object) -> None:

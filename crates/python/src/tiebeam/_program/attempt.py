@@ -14,7 +14,7 @@ from typing import Any
 from tiebeam._json import dumps, encode
 from tiebeam._program.workers import Workers
 from tiebeam._traceback import describe
-from tiebeam._types import decode
+from tiebeam._types import decode, read_back
 from tiebeam._workflows.step import CURRENT_STEP, PlannedStep, Step
 from tiebeam.errors import Permanent, Refused, UnfitValue
 
@@ -108,7 +108,12 @@ class Attempt:
 
     def _succeed(self, result: object) -> None:
         try:
-            reply = dumps({"value": None if self._is_undo else encode(result)})
+            data = None if self._is_undo else encode(result)
+            if not self._is_undo:
+                # Once it is recorded, no corrected step could replace it.
+                read_back(self._planned.result_hint, data)
+
+            reply = dumps({"value": data})
             if len(reply) > _VALUE_BYTES_MAX:
                 raise UnfitValue(f"it has {len(reply)} bytes of JSON, far more than the limit")
         except Exception as error:

@@ -7,12 +7,13 @@ import selectors
 import socket
 import ssl
 import threading
+import time
 from collections.abc import Iterator
 
 _READ_BYTES = 256 * 1024
 
 # With TLS, a write can take the bytes that a waiting read needs out of the socket. So that looks again after this time.
-_TLS_RECHECK_SECONDS = 0.1
+_RECHECK_SECONDS = 0.1
 
 
 class Channel:
@@ -58,18 +59,18 @@ class Channel:
             self._socket.close()
 
     def _receive(self, readable: selectors.BaseSelector) -> bytes:
-        waited = 0.0
+        began = time.monotonic()
+        # TLS may have buffered bytes that the socket no longer shows, so it is asked first.
+        may_have_bytes = self._is_tls or bool(readable.select(self.silence_max))
         while True:
-            # TLS may have buffered bytes that the socket no longer shows.
-            if self._is_tls or readable.select(self.silence_max):
+            if may_have_bytes:
                 with contextlib.suppress(BlockingIOError, ssl.SSLWantReadError, ssl.SSLWantWriteError), self._tls_lock:
                     return self._socket.recv(_READ_BYTES)
-                if not self._is_tls or readable.select(_TLS_RECHECK_SECONDS):
-                    continue
-                waited += _TLS_RECHECK_SECONDS
-                if self.silence_max is None or waited < self.silence_max:
-                    continue
-            raise TimeoutError(f"the node has sent nothing for {self.silence_max} s")
+
+            if self.silence_max is not None and time.monotonic() - began >= self.silence_max:
+                raise TimeoutError(f"the node has sent nothing for {self.silence_max} s")
+            readable.select(_RECHECK_SECONDS)
+            may_have_bytes = True
 
     def _wait_until_writable(self) -> None:
         with selectors.DefaultSelector() as writable:

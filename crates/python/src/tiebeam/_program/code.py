@@ -9,7 +9,7 @@ from typing import Any
 from tiebeam._json import encode
 from tiebeam._kind import Kind, Method
 from tiebeam._schema import object_schema, schema
-from tiebeam._types import LENIENT, STRICT
+from tiebeam._types import LENIENT, STRICT, read_back
 from tiebeam._version import __version__
 from tiebeam._workflow import Workflow
 from tiebeam.errors import ConfigurationError
@@ -42,12 +42,15 @@ class Code:
 
 def _describe_kind(kind: Kind) -> dict[str, Any]:
     STRICT.of(kind.event_hint)
-    read_state = STRICT.of(kind.cls)
+    STRICT.of(kind.cls)
     try:
-        read_state(encode(kind.cls()))
+        default = encode(kind.cls())
+        read_back(kind.cls, default)
     except (TypeError, ValueError) as error:
         reason = f"a new actor has the default state, but {kind.cls.__qualname__}() fails: {error}"
         raise ConfigurationError(f"{reason}; hint: give each field a default of its type") from None
+    if default != encode(kind.cls()):
+        raise ConfigurationError(f"{kind.cls.__qualname__}() differs each time; hint: let a method set ids and times")
 
     return {
         "name": kind.name,

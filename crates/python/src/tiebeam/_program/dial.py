@@ -56,6 +56,8 @@ def _read_upgrade(connection: socket.socket, address: Address) -> None:
         return
 
     reason = f"status {status}: {_read_reason(connection)}"
+    if status == 401:
+        reason = f"{reason.partition('; hint: ')[0]}; hint: set TIEBEAM_TOKEN to an administrator's token"
     if status in _FINAL_STATUSES:
         raise RequestError(f"{address} refuses this program with {reason}", status=status)
     raise ConnectionError(reason)

@@ -34,6 +34,7 @@ class Runner:
         self._code = code
         self._manifest = code.manifest(purpose)
         self._stopping = threading.Event()
+        self._is_ending = False
         self._session: Session | None = None
 
     def stop(self) -> None:
@@ -45,6 +46,8 @@ class Runner:
         """Serve the node that has started this program. After a failure, that node starts a new one."""
         with self._workers() as workers, self._stop_at_signals():
             end = self._serve(workers, connect_to_parent(address), None)
+            # The node sends its SIGTERM after the session's end, and that shouldn't cut short the program's clean-up.
+            self._is_ending = not end.is_failure
         if end.is_failure:
             raise Unavailable(end.reason)
 
@@ -117,5 +120,6 @@ class Runner:
         try:
             yield
         finally:
-            for number, handler in before.items():
-                signal.signal(number, handler)
+            signal.signal(signal.SIGINT, before[signal.SIGINT])
+            if not self._is_ending:
+                signal.signal(signal.SIGTERM, before[signal.SIGTERM])

@@ -5,6 +5,7 @@ Methods and the turns of workflows run on the thread that reads the requests, on
 
 from __future__ import annotations
 
+import contextlib
 import logging
 import socket
 import sys
@@ -52,6 +53,7 @@ class Session:
         self._attempts: dict[int, Attempt] = {}
         self._hang_seconds = code.hang_timeout_ms / 1000
         self._busy_since: float | None = None
+        self._busy_with: dict[str, Any] = {}
         self._end: End | None = None
         self.channel = Channel(connection)
         self.runs = Runs(code.workflows)
@@ -86,7 +88,8 @@ class Session:
         written_at = time.monotonic()
         for line in lines:
             self._busy_since = time.monotonic()
-            replies.append(self._handle_line(loads(line)))
+            self._busy_with = loads(line)
+            replies.append(self._handle_line(self._busy_with))
             if time.monotonic() - written_at > _WRITE_DELAY_SECONDS:
                 self.channel.write(b"".join(replies))
                 replies.clear()
@@ -165,4 +168,11 @@ class Session:
             frame = sys._current_frames().get(thread)
             if since not in (None, reported) and frame is not None and time.monotonic() - (since or 0) > self._hang_seconds / 2:
                 reported = since
-                log.error("a method or a workflow holds up all others, here:\n%s", "".join(traceback.format_stack(frame, 5)))
+                log.error("%s holds up all other work, here:\n%s", self._describe_work(), "".join(traceback.format_stack(frame, 5)))
+
+    def _describe_work(self) -> str:
+        request = self._busy_with.get("request", {})
+        turn = request.get("begin") or request.get("resume")
+        with contextlib.suppress(KeyError):
+            return "a method" if turn is None else f"workflow {self.runs[turn['run']].id!r}"
+        return "a workflow"

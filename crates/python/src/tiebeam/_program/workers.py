@@ -3,10 +3,14 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
+import logging
 import queue
 import threading
 import time
 from collections.abc import Callable
+
+log = logging.getLogger("tiebeam")
 
 # How long a thread without work stays.
 _IDLE_SECONDS = 30
@@ -42,7 +46,14 @@ class Workers:
                 return
             self._threads += 1
             self._spare += 1
-        threading.Thread(target=self._run_thread, name="tiebeam-step", daemon=True).start()
+
+        try:
+            threading.Thread(target=self._run_thread, name="tiebeam-step", daemon=True).start()
+        except RuntimeError as error:
+            log.warning("a step waits for one of %d threads: %s", self._threads - 1, error)
+            with self._lock:
+                self._threads -= 1
+                self._spare -= 1
 
     def blocked_seconds(self) -> float:
         """Return for how long an `async` step has kept the event loop to itself."""
@@ -57,7 +68,10 @@ class Workers:
 
     def _run_loop(self) -> None:
         with asyncio.Runner(loop_factory=lambda: self.loop) as runner:
-            runner.get_loop().run_forever()
+            while True:
+                # asyncio lets these out of a task that a step has started. That task has failed, and the others go on.
+                with contextlib.suppress(SystemExit, KeyboardInterrupt):
+                    return runner.get_loop().run_forever()
 
     def _run_thread(self) -> None:
         while True:

@@ -7,6 +7,8 @@ it can't see, the node finds when a replay asks for other steps than the journal
 from __future__ import annotations
 
 import asyncio
+import gc
+import inspect
 import os
 import random
 import socket
@@ -71,9 +73,14 @@ class Guard:
         self._package = package
         self._is_ordered = is_ordered
         self._is_watching = False
+        self._resumes_collector = False
         self.violation: str | None = None
 
     def __enter__(self) -> None:
+        # The collector would run the finalizers of any code within the turn, and those may close sockets.
+        self._resumes_collector = gc.isenabled()
+        gc.disable()
+
         # A profiler that is running keeps its place.
         self._is_watching = sys.getprofile() is None
         if self._is_watching:
@@ -82,6 +89,8 @@ class Guard:
     def __exit__(self, *_: object) -> None:
         if self._is_watching:
             sys.setprofile(None)
+        if self._resumes_collector:
+            gc.enable()
 
     def refuse(self, what: str, hint: str, place: str | None = None) -> NoReturn:
         place = place or place_of(sys._getframe(1))
@@ -95,9 +104,18 @@ class Guard:
         elif event == "call":
             if frame.f_code is _AS_COMPLETED:
                 self.refuse("asyncio.as_completed starts its tasks in hash order", "use `wf.as_completed`", place_of(frame))
+            elif frame.f_code.co_qualname == "BaseModel.__init__":
+                self._check_defaults(frame)
             elif frame.f_code is _WAIT and isinstance(futures := frame.f_locals["fs"], list | tuple | set | frozenset):
                 if not all(map(self._is_ordered, futures)):
                     self.refuse("asyncio.wait gets other futures than tasks", "use `asyncio.create_task`", place_of(frame))
+
+    def _check_defaults(self, frame: FrameType) -> None:
+        """pydantic calls a factory such as `datetime.now` from compiled code, where no call can be seen."""
+        given = frame.f_locals.get("data", {})
+        for name, field in getattr(type(frame.f_locals.get("self")), "model_fields", {}).items():
+            if inspect.isbuiltin(field.default_factory) and name not in given and field.alias not in given:
+                self._check_builtin(frame, field.default_factory)
 
     def _check_builtin(self, frame: FrameType, function: Any) -> None:
         name = (_owner(function), function.__name__)
@@ -153,6 +171,9 @@ def _is_installed(frame: FrameType) -> bool:
 
 def _outside_standard_library(frame: FrameType) -> list[FrameType]:
     def is_standard(caller: FrameType) -> bool:
+        # pydantic only acts for the code that makes a model.
+        if _package(caller) == "pydantic":
+            return True
         return caller.f_code.co_filename.startswith((_STANDARD_LIBRARY, "<frozen")) and not _is_installed(caller)
 
     return [caller for caller in _stack(frame) if not is_standard(caller)]

@@ -15,6 +15,7 @@ import sys
 from collections.abc import Callable
 from typing import Any, NoReturn
 
+from tiebeam._time import milliseconds
 from tiebeam._traceback import place_of
 from tiebeam._workflows.guard import Guard
 
@@ -31,7 +32,7 @@ class _Future(asyncio.Future[Any]):
     """Its hash is its number, and not its address. asyncio keeps futures in sets, and so do users."""
 
     def __init__(self, loop: Loop) -> None:
-        self._number = next(loop.numbers)
+        self._number = next(loop.future_numbers)
         super().__init__(loop=loop)
 
     def __hash__(self) -> int:
@@ -42,7 +43,7 @@ class _Task(asyncio.Task[Any]):
     """The same for tasks. A task group cancels its tasks in the order of their hashes."""
 
     def __init__(self, loop: Loop, coroutine: Any, options: dict[str, Any]) -> None:
-        self._number = next(loop.numbers)
+        self._number = next(loop.task_numbers)
         super().__init__(coroutine, loop=loop, **options)
 
     def __hash__(self) -> int:
@@ -53,34 +54,30 @@ class Timer(asyncio.TimerHandle):
     """A timer of asyncio, which the run turns into a durable sleep."""
 
     place = ""
+    delay_ms = 0
     operation: int | None = None
 
 
 class Loop(asyncio.AbstractEventLoop):
     def __init__(self, package: str, cancel_operation: Callable[[int], None]) -> None:
         self.guard = Guard(package, lambda future: isinstance(future, _Future | _Task))
-        self.numbers = itertools.count()
+        # Apart, so that code can gain an operation without changing the order of its tasks.
+        self.future_numbers = itertools.count()
+        self.task_numbers = itertools.count()
         self.tasks: set[asyncio.Task[Any]] = set()
         """The tasks that haven't ended."""
         self.new_timers: list[Timer] = []
-        self.is_paused = False
         self.error: BaseException | None = None
         """The first exception of a callback."""
         self._ready: collections.deque[asyncio.Handle] = collections.deque()
         self._cancel_operation = cancel_operation
 
     def run_turn(self, begin: Callable[[], object]) -> None:
-        """Call `begin`, and then all callbacks until none is left or one has paused the loop."""
+        """Call `begin`, and then all callbacks until none is left."""
         outer = asyncio._get_running_loop()
         asyncio._set_running_loop(self)
         try:
-            # The task that has paused the loop goes on first, as if it hadn't waited.
-            postponed = self._ready
-            self._ready = collections.deque()
             begin()
-            self._ready.extend(postponed)
-
-            self.is_paused = False
             with self.guard:
                 self._run_callbacks()
         finally:
@@ -88,7 +85,7 @@ class Loop(asyncio.AbstractEventLoop):
 
     def _run_callbacks(self) -> None:
         for _ in range(_CALLBACKS_MAX):
-            if not self._ready or self.is_paused or self.guard.violation:
+            if not self._ready or self.guard.violation:
                 return
             handle = self._ready.popleft()
             if not handle.cancelled():
@@ -107,6 +104,7 @@ class Loop(asyncio.AbstractEventLoop):
 
     def call_later(self, delay: float, callback: Any, *args: Any, context: contextvars.Context | None = None) -> Timer:  # type: ignore[override]
         timer = Timer(delay, callback, args, self, context)
+        timer.delay_ms = milliseconds(delay)
         timer.place = place_of(sys._getframe(1))
         self.new_timers.append(timer)
         return timer

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import asyncio
 import contextvars
+import inspect
 import logging
 from collections.abc import Callable, Coroutine
 from dataclasses import dataclass
 from typing import Any
 
 from tiebeam._json import encode
-from tiebeam._time import milliseconds
 from tiebeam._traceback import describe, place_of
 from tiebeam._types import decode, decode_payload
 from tiebeam._workflow import Workflow
@@ -22,6 +22,8 @@ log = logging.getLogger("tiebeam")
 
 # These end a workflow as failed. Any other exception is a bug, after whose fix the instance can go on.
 _FAILURES = (Abort, StepFailed, Refused, TimeoutError)
+
+_EFFECTS = {"step", "call", "child", "emit", "attribute"}
 
 # How often an evicted task is cancelled if it keeps waiting in `finally` or `except`.
 _CANCELLATIONS_MAX = 100
@@ -44,22 +46,25 @@ class _Open:
 
 
 class Run:
-    def __init__(self, workflow: Workflow[Any, Any], id: str, number: int) -> None:
+    def __init__(self, workflow: Workflow[Any, Any], id: str, number: int, recorded_patches: list[str]) -> None:
         assert workflow.function is not None
         self.workflow = workflow
         self.id = id
         self.number = number
         self.loop = Loop(workflow.function.__module__.partition(".")[0], self._drop)  # type: ignore[abstract]
         self.steps: dict[int, PlannedStep] = {}
-        self.patches: dict[str, bool] = {}
+        self.is_new = False
+        """Whether the present turn goes further than any run before it."""
 
+        self._recorded_patches = set(recorded_patches)
+        self._patches: dict[str, bool] = {}
         self._main: asyncio.Task[Any] | None = None
         self._last_id = 0
         self._open: dict[int, _Open] = {}
+        self._unawaited: dict[object, tuple[Coroutine[Any, Any, Any], str]] = {}
         self._new: dict[int, dict[str, Any]] = {}
         self._dropped: list[int] = []
         self._end: dict[str, Any] | None = None
-        self._is_evicted = False
 
     # The requests of the node.
 
@@ -104,25 +109,35 @@ class Run:
 
     def evict(self) -> None:
         """Unwind all tasks on their own loop. Operations that they ask for meanwhile go nowhere."""
-        self._is_evicted = True
         for _ in range(_CANCELLATIONS_MAX):
             tasks = [task for task in self.loop.tasks if not task.done()]
             if not tasks:
-                return
+                break
             self._cancel(tasks)
-        _undead.extend(self.loop.tasks)
+        _undead.extend(task for task in self.loop.tasks if not task.done())
+
+        # The node has got all that matters, so Python need not warn of these.
+        for coroutine, _ in self._unawaited.values():
+            coroutine.close()
+        if self._main is not None and self._main.done() and not self._main.cancelled():
+            self._main.exception()
 
     # The requests of the code.
 
-    async def perform(self, action: dict[str, Any], place: str, hint: Any, step: PlannedStep | None = None) -> Any:
-        """Ask the node for an operation, and return its value as a `hint`."""
+    def perform(self, action: dict[str, Any], place: str, hint: Any, step: PlannedStep | None = None) -> Coroutine[Any, Any, Any]:
+        """Return a coroutine that asks the node for an operation, and returns its value as a `hint`."""
+        token = object()
+        coroutine = self._perform(token, action, place, hint, step)
+        self._unawaited[token] = (coroutine, place)
+        return coroutine
+
+    async def _perform(self, token: object, action: dict[str, Any], place: str, hint: Any, step: PlannedStep | None) -> Any:
+        del self._unawaited[token]
         future = self.loop.create_future()
         id = self.add(action, place)
         self._open[id] = _Open(place, hint, future, is_payload="receive" in action)
         if step is not None:
             self.steps[id] = step
-        if "patch" in action:
-            self.loop.is_paused = not self._is_evicted
 
         try:
             return await future
@@ -136,9 +151,15 @@ class Run:
         self._new[self._last_id] = {"id": self._last_id, "at": place, "action": action}
         return self._last_id
 
+    def patch(self, name: str, place: str, *, is_deprecated: bool) -> bool:
+        if name not in self._patches:
+            self._patches[name] = self.is_new or name in self._recorded_patches
+            if self._patches[name]:
+                self.add({"patch": {"name": name, "is_deprecated": is_deprecated}}, place)
+        return self._patches[name]
+
     def continue_as_new(self, input: Any) -> None:
         self._end = self._end or {"continue": input}
-        self.loop.is_paused = not self._is_evicted
 
     def _drop(self, id: int) -> None:
         if self._open.pop(id, None) is None:
@@ -156,8 +177,7 @@ class Run:
         except BaseException as error:
             self.loop.error = self.loop.error or error
 
-        if not self.loop.is_paused:
-            self._add_timers()
+        self._add_timers()
         end = self._find_end()
         operations = list(self._new.values())
         dropped = self._dropped
@@ -166,7 +186,8 @@ class Run:
 
         if end is None:
             return {"operations": operations, "dropped": dropped}
-        return {"operations": [operation for operation in operations if "notify" in operation["action"]], "end": end}
+        without_outcome = [operation for operation in operations if operation["action"].keys() & {"notify", "patch"}]
+        return {"operations": [] if "crashed" in end else without_outcome, "end": end}
 
     def _add_timers(self) -> None:
         """Timers follow the turn's other operations. So a signal that came in time wins if its timeout is due too."""
@@ -174,7 +195,7 @@ class Run:
             if not timer.cancelled():
                 self._last_id += 1
                 timer.operation = self._last_id
-                action = {"sleep": {"ms": milliseconds(timer.when())}}
+                action = {"sleep": {"ms": timer.delay_ms}}
                 self._new[self._last_id] = {"id": self._last_id, "at": timer.place, "action": action}
                 self._open[self._last_id] = _Open(timer.place, None, timer)
         self.loop.new_timers.clear()
@@ -185,17 +206,26 @@ class Run:
         if self.loop.error is not None:
             return _ending(self.loop.error)
         if self._end is not None:
-            return self._end
+            return self._find_forgotten() or self._end
 
         assert self._main is not None
         if self._main.done():
             try:
-                return {"result": encode(self._main.result())}
+                result = encode(self._main.result())
             except BaseException as error:
                 return _ending(error)
+            return self._find_forgotten() or {"result": result}
         if not self._open:
             return {"crashed": f"code waits at {_waiting_place(self._main)} for something that can't happen"}
         return None
+
+    def _find_forgotten(self) -> dict[str, Any] | None:
+        """Code that ends without awaiting an operation would succeed without its effect."""
+        places = [place for coroutine, place in self._unawaited.values() if inspect.getcoroutinestate(coroutine) == inspect.CORO_CREATED]
+        places += [operation["at"] for operation in self._new.values() if operation["action"].keys() & _EFFECTS]
+        if not places:
+            return None
+        return {"crashed": f"code ends before the operation at {places[0]} has begun; hint: await it, or cancel its task"}
 
     def _cancel(self, tasks: list[asyncio.Task[Any]]) -> None:
         def cancel() -> None:

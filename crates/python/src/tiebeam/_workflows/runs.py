@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import functools
+from collections.abc import Callable
 from typing import Any
 
 from tiebeam._json import dumps
+from tiebeam._traceback import describe
 from tiebeam._workflow import Workflow
 from tiebeam._workflows.run import Run
 from tiebeam._workflows.wf import Wf
@@ -26,14 +28,17 @@ class Runs:
 
     def begin(self, request: dict[str, Any]) -> bytes:
         workflow = self._workflows[request["workflow"]]
-        run = Run(workflow, request["id"], request["run_number"])
+        run = Run(workflow, request["id"], request["run_number"], request["patches"])
+        run.is_new = request["is_new"]
         self._runs[request["run"]] = run
 
         function: Any = workflow.function
-        return _within_size(run.begin(functools.partial(function, Wf(run)), request["input"]))
+        return _take_turn(lambda: run.begin(functools.partial(function, Wf(run)), request["input"]))
 
     def resume(self, request: dict[str, Any]) -> bytes:
-        return _within_size(self._runs[request["run"]].resume(request["operation"], request["outcome"]))
+        run = self._runs[request["run"]]
+        run.is_new = request["is_new"]
+        return _take_turn(lambda: run.resume(request["operation"], request["outcome"]))
 
     def check(self, request: dict[str, Any]) -> bytes:
         return dumps(self._runs[request["run"]].check(request["operation"], request["payload"]))
@@ -48,8 +53,13 @@ class Runs:
             self.evict(number)
 
 
-def _within_size(turn: dict[str, Any]) -> bytes:
-    line = dumps(turn)
+def _take_turn(turn: Callable[[], dict[str, Any]]) -> bytes:
+    """Whatever goes wrong in a turn concerns only its instance."""
+    try:
+        line = dumps(turn())
+    except (Exception, SystemExit) as error:
+        return dumps({"end": {"crashed": f"code raised {describe(error)}"}})
+
     if len(line) <= _TURN_BYTES_MAX:
         return line
     reason = f"code has {len(line)} bytes of operations or results at once, more than the limit of {_TURN_BYTES_MAX}"

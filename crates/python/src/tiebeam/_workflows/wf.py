@@ -5,9 +5,7 @@ from __future__ import annotations
 import asyncio
 import copy
 import functools
-import hashlib
 import inspect
-import json
 import sys
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterable
 from datetime import datetime
@@ -15,12 +13,13 @@ from types import FrameType
 from typing import Any, NoReturn, TypeVar, TypeVarTuple, overload
 
 from tiebeam._hints import annotations_of
-from tiebeam._json import checked_text, dumps, encode
+from tiebeam._json import checked_text, encode
 from tiebeam._stub import Invocation, Stub
 from tiebeam._time import Duration, from_milliseconds, milliseconds, to_milliseconds
 from tiebeam._traceback import place_of
 from tiebeam._types import LENIENT, decode_payload
 from tiebeam._workflow import Workflow
+from tiebeam._workflows.fingerprint import fingerprint
 from tiebeam._workflows.run import Run
 from tiebeam._workflows.step import PlannedStep, Retry
 
@@ -29,9 +28,6 @@ In = TypeVar("In")
 Args = TypeVarTuple("Args")
 
 Operation = Coroutine[Any, Any, T]
-
-# The node only compares the arguments of a step, so a hash stands for larger ones.
-_INPUT_BYTES_MAX = 4096
 
 
 class Wf:
@@ -103,7 +99,7 @@ class Wf:
 
         description = {
             "name": checked_text("the name of a step", step.__name__ if name is None else name),
-            "input": _step_input(args),
+            "input": fingerprint(args),
             "retry": retry and retry.to_json(),
             "undo": undo and {"retry": undo_retry and undo_retry.to_json()},
         }
@@ -115,6 +111,7 @@ class Wf:
 
         It waits for as long as the actor's program is away, and raises `Refused` if the method does. With
         `undo=lambda account: account.credit(cents=5)`, that call follows if the first took effect and the workflow fails.
+        If the actor refuses it, the instance is stuck.
         """
         key = checked_text("the key of an actor", key)
         compensation = None if undo is None else undo(Stub(actor, lambda call: call))
@@ -122,14 +119,15 @@ class Wf:
             raise TypeError("undo must return the call of a method, as `lambda account: account.credit(cents=5)` does")
 
         def send(call: Invocation) -> Operation[Any]:
-            return self._perform("call", call.reply, call=call.to_json(key), undo=compensation and compensation.to_json(key))
+            undone = compensation and compensation.to_json(key)
+            return self._perform("call", call.reply, call=call.to_json(key), undo=undone, fingerprint=fingerprint([key, call.given]))
 
         return Stub(actor, send)
 
     def child(self, workflow: Workflow[In, T], input: In | None = None) -> Operation[T]:
         """Run another workflow and return its result. If that fails or is cancelled, this raises `StepFailed`."""
-        hint = workflow.result_hint
-        return self._perform("child", hint, workflow=workflow.name, is_definition=workflow.is_definition, input=encode(input))
+        child = {"workflow": workflow.name, "is_definition": workflow.is_definition, "input": encode(input)}
+        return self._perform("child", workflow.result_hint, **child, fingerprint=fingerprint(input))
 
     def sleep(self, duration: Duration) -> Operation[None]:
         """Wait, for seconds or for years. `asyncio.sleep` and `asyncio.timeout` are durable too."""
@@ -171,13 +169,13 @@ class Wf:
         """Set an attribute by which a search finds this instance. An empty value removes it."""
         return self._perform("attribute", None, name=checked_text("an attribute", name), value=checked_text("its value", value))
 
-    async def patched(self, name: str) -> bool:
+    def patched(self, name: str) -> bool:
         """Return whether this instance takes the new path of a change: `False` if it came past here with older code."""
-        return await self._patch(name, is_deprecated=False)
+        return self._run.patch(checked_text("the name of a patch", name), place_of(sys._getframe(1)), is_deprecated=False)
 
-    async def deprecate_patch(self, name: str) -> None:
+    def deprecate_patch(self, name: str) -> None:
         """Stand in for `patched` once no instance takes the old path, until those that have seen `patched` have ended."""
-        await self._patch(name, is_deprecated=True)
+        self._run.patch(checked_text("the name of a patch", name), place_of(sys._getframe(1)), is_deprecated=True)
 
     async def continue_as_new(self, input: object = None) -> NoReturn:
         """End this run, and call the function again with `input` and an empty history. Unread signals stay."""
@@ -199,12 +197,6 @@ class Wf:
 
         for _ in futures:
             yield (await done.get()).result()
-
-    async def _patch(self, name: str, *, is_deprecated: bool) -> bool:
-        patches = self._run.patches
-        if checked_text("the name of a patch", name) not in patches:
-            patches[name] = await self._perform("patch", bool, name=name, is_deprecated=is_deprecated)
-        return patches[name]
 
     def _perform(self, action: str, hint: Any, /, **fields: Any) -> Operation[Any]:
         LENIENT.of(hint)
@@ -228,19 +220,3 @@ def _result_hint(function: Any) -> Any:
     # A type that can't be read is refused before the step has had its effect.
     LENIENT.of(hint)
     return hint
-
-
-def _step_input(args: tuple[Any, ...]) -> Any:
-    data = encode(args)
-    if len(dumps(data)) <= _INPUT_BYTES_MAX:
-        return data
-    return {"sha256": hashlib.sha256(json.dumps(_without_nulls(data), sort_keys=True).encode()).hexdigest()}
-
-
-def _without_nulls(data: Any) -> Any:
-    """As in the node's fingerprints, a new optional field makes no difference."""
-    if isinstance(data, list):
-        return [_without_nulls(item) for item in data]
-    if isinstance(data, dict):
-        return {name: _without_nulls(value) for name, value in data.items() if value is not None}
-    return data

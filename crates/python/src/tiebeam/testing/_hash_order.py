@@ -110,15 +110,11 @@ def serve() -> None:
 def _replay(workflow: Workflow[Any, Any], requests: list[Any]) -> list[Any]:
     runs = Runs({workflow.name: workflow})
     course = []
-    try:
-        for request in requests:
-            turn = loads(runs.resume(request) if "operation" in request else runs.begin(request))
-            course += turn.get("operations", [])
-            if "end" in turn:
-                # The result is recorded once, so it may have any order.
-                break
-    except KeyError:
-        # Without the test's mocks, the code has taken another path.
-        pass
+    for request in requests:
+        turn = loads(runs.resume(request) if "operation" in request else runs.begin(request))
+        course += turn.get("operations", [])
+        # The result is recorded once, so it may have any order. Without the test's mocks, the code may also end early.
+        if "end" in turn:
+            break
     runs.evict_all()
     return course

@@ -56,6 +56,11 @@ pub(super) fn read(
     match outcome.check(job) {
         Ok(bytes) => Ok((outcome, bytes)),
         Err(reason) if outcome.steps.is_empty() && outcome.snapshot.is_none() => Err(Fault::Protocol(reason)),
+        // Corrected code may rebuild a smaller state, so the calls wait for that.
+        Err(reason) if is_rebuild => {
+            let mismatch = Mismatch::Data(shortened(format!("its rebuilt state can't be stored: {reason}")));
+            Ok((Outcome { obstacle: Some(Obstacle::Mismatch(mismatch)), ..Outcome::default() }, 0))
+        }
         Err(reason) => Err(Fault::Limit(ExceededLimit(reason))),
     }
 }

@@ -34,14 +34,17 @@ pub(crate) struct Operation {
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub(crate) enum Action {
     Step(Step),
+    /// In this and the next, `fingerprint` is as the `input` of a step.
     Call {
         call: ActorCall,
         undo: Option<ActorCall>,
+        fingerprint: Json,
     },
     Child {
         workflow: String,
         is_definition: bool,
         input: Json,
+        fingerprint: Json,
     },
     Sleep {
         ms: u64,
@@ -57,7 +60,7 @@ pub(crate) enum Action {
     Emit {
         event: Json,
     },
-    /// The only operation without an outcome.
+    /// Has no outcome.
     Notify {
         notice: Json,
     },
@@ -69,7 +72,7 @@ pub(crate) enum Action {
         name: String,
         value: String,
     },
-    /// Must be the last one of its turn. The next turn begins with its outcome.
+    /// Says that the code takes the new path of a patch. Has no outcome.
     Patch {
         name: String,
         is_deprecated: bool,
@@ -103,7 +106,7 @@ pub(crate) struct RetryRule {
 }
 
 /// A call of a durable actor.
-#[derive(Debug, Deserialize, Serialize)]
+#[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct ActorCall {
     pub(crate) kind: String,
@@ -159,6 +162,12 @@ pub(crate) enum AttemptReply {
 #[serde(deny_unknown_fields)]
 pub(crate) struct CheckReply {
     pub(crate) error: Option<String>,
+}
+
+impl Action {
+    pub(crate) const fn has_outcome(&self) -> bool {
+        !matches!(self, Self::Notify { .. } | Self::Patch { .. })
+    }
 }
 
 impl From<RetryRule> for Retry {

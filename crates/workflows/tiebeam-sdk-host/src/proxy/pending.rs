@@ -14,11 +14,13 @@ use tiebeam_workflow::ForeignWf;
 use tiebeam_world::lock;
 
 use crate::error::SessionEnd;
-use crate::protocol::turns::Outcome;
+use crate::protocol::turns::{Operation, Outcome, Turn};
 
 pub(super) struct Pending {
     wf: ForeignWf,
     last_id: u64,
+    /// The operations whose outcomes the code waits for.
+    awaited: BTreeSet<u64>,
     running: BTreeMap<u64, Running>,
     /// The outcomes that the code hasn't got yet, in order.
     ready: VecDeque<(u64, Outcome)>,
@@ -29,6 +31,15 @@ pub(super) struct Pending {
 struct Running {
     future: BoxFuture<'static, Outcome>,
     waker: Waker,
+    on_drop: OnDrop,
+}
+
+/// What becomes of an operation for which the code no longer waits.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum OnDrop {
+    Stop,
+    /// It goes on until its outcome is recorded.
+    Finish,
 }
 
 /// The operations that may be able to go on, and the task that polls them.
@@ -45,46 +56,56 @@ struct OperationWaker {
 
 impl Pending {
     pub(super) fn new(wf: ForeignWf) -> Self {
-        let running = BTreeMap::new();
-        Self { wf, last_id: 0, running, ready: VecDeque::new(), woken: Arc::default(), turns_without_wait: 0 }
-    }
-
-    pub(super) fn is_empty(&self) -> bool {
-        self.running.is_empty() && self.ready.is_empty()
+        Self {
+            wf,
+            last_id: 0,
+            awaited: BTreeSet::new(),
+            running: BTreeMap::new(),
+            ready: VecDeque::new(),
+            woken: Arc::default(),
+            turns_without_wait: 0,
+        }
     }
 
     pub(super) const fn turns_without_wait(&self) -> u32 {
         self.turns_without_wait
     }
 
-    pub(super) fn check_id(&mut self, id: u64) -> Result<(), SessionEnd> {
-        if id <= self.last_id {
-            return Err(SessionEnd::OutOfTurn(format!("operation {id} follows operation {}", self.last_id)));
+    /// Checks a turn before anything of it takes effect.
+    pub(super) fn check(&mut self, turn: &Turn) -> Result<(), SessionEnd> {
+        for id in &turn.dropped {
+            if !self.awaited.remove(id) {
+                return Err(SessionEnd::OutOfTurn(format!("dropped operation {id} isn't open")));
+            }
         }
-        self.last_id = id;
+
+        for Operation { id, action, .. } in &turn.operations {
+            if *id <= self.last_id {
+                return Err(SessionEnd::OutOfTurn(format!("operation {id} follows operation {}", self.last_id)));
+            }
+            self.last_id = *id;
+            if action.has_outcome() {
+                self.awaited.insert(*id);
+            }
+        }
+
+        if self.awaited.is_empty() && turn.end.is_none() {
+            return Err(SessionEnd::OutOfTurn("a run neither ends nor waits for an operation".to_owned()));
+        }
         Ok(())
     }
 
     /// Polls a new operation once, so that operations enter the journal in the order in which the code asks for them.
-    pub(super) async fn begin(&mut self, id: u64, future: BoxFuture<'static, Outcome>) {
+    pub(super) async fn begin(&mut self, id: u64, future: BoxFuture<'static, Outcome>, on_drop: OnDrop) {
         let waker = Arc::new(OperationWaker { id, woken: Arc::clone(&self.woken) }).into();
-        self.running.insert(id, Running { future, waker });
+        self.running.insert(id, Running { future, waker, on_drop });
         self.advance(id).await;
     }
 
-    pub(super) fn put_first(&mut self, id: u64, outcome: Outcome) {
-        self.ready.push_front((id, outcome));
-    }
-
-    pub(super) fn remove(&mut self, id: u64) -> Result<(), SessionEnd> {
-        if self.running.remove(&id).is_some() {
-            return Ok(());
+    pub(super) fn remove(&mut self, id: u64) {
+        if self.running.get(&id).is_some_and(|running| running.on_drop == OnDrop::Stop) {
+            self.running.remove(&id);
         }
-
-        let position = self.ready.iter().position(|(ready, _)| *ready == id);
-        let position = position.ok_or_else(|| SessionEnd::OutOfTurn(format!("dropped operation {id} isn't open")))?;
-        self.ready.remove(position);
-        Ok(())
     }
 
     /// Waits for the next outcome. It polls no further operation once it has one, since that would record the other's
@@ -92,19 +113,16 @@ impl Pending {
     pub(super) async fn next(&mut self) -> (u64, Outcome) {
         self.turns_without_wait += 1;
         loop {
-            if let Some(ready) = self.ready.pop_front() {
-                return ready;
+            while let Some((id, outcome)) = self.ready.pop_front() {
+                if self.awaited.remove(&id) {
+                    return (id, outcome);
+                }
             }
 
-            let mut woken = std::mem::take(&mut *lock(&self.woken.ids));
-            while self.ready.is_empty()
-                && let Some(id) = woken.pop_first()
-            {
+            let woken = lock(&self.woken.ids).pop_first();
+            if let Some(id) = woken {
                 self.advance(id).await;
-            }
-            lock(&self.woken.ids).append(&mut woken);
-
-            if self.ready.is_empty() {
+            } else {
                 self.turns_without_wait = 0;
                 self.woken.wait().await;
             }
@@ -113,7 +131,12 @@ impl Pending {
 
     /// Polls an operation. If it opens a turn, this polls only that operation until the turn is closed.
     async fn advance(&mut self, id: u64) {
-        let Some(Running { future, waker }) = self.running.get_mut(&id) else { return };
+        // A run with thousands of operations lets other tasks run, and the engine must not take that for a wait.
+        let turn = self.wf.open_turn();
+        tiebeam_world::consume_budget().await;
+        drop(turn);
+
+        let Some(Running { future, waker, .. }) = self.running.get_mut(&id) else { return };
         let outcome = poll_fn(|cx| {
             self.woken.task.register(cx.waker());
             match future.as_mut().poll(&mut Context::from_waker(waker)) {

@@ -13,7 +13,7 @@ use crate::command::{Append, Reply, Sleep};
 use crate::event::Event;
 use crate::operation::Operation;
 use crate::proposer::{OutcomeUnknown, Proposer};
-use crate::wf::{Record, VersionSource};
+use crate::wf::{DEADLY_CODE_PREFIX, Record, UNREADABLE_RESULT_PREFIX, VersionSource};
 
 /// Proposes the records of one run, with the term and the time of the leader.
 pub(super) struct Recorder {
@@ -127,5 +127,5 @@ impl Mismatch {
 }
 
 fn is_mismatch(reason: &str) -> bool {
-    reason.starts_with("code changed: ") || reason.starts_with("recorded result of ")
+    ["code changed: ", UNREADABLE_RESULT_PREFIX, DEADLY_CODE_PREFIX].iter().any(|prefix| reason.starts_with(prefix))
 }

@@ -6,9 +6,10 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 
 use super::run::Run;
+use super::state::PATCH_PREFIX;
 use super::step::Step;
 use super::wait::SignalCheck;
-use super::{UNREADABLE_INPUT_PREFIX, Wf, fingerprint, result};
+use super::{DEADLY_CODE_PREFIX, UNREADABLE_INPUT_PREFIX, UNREADABLE_RESULT_PREFIX, Wf, fingerprint, result};
 use crate::child::ChildWorkflow;
 use crate::retry::{Retry, StepError, WorkflowError};
 
@@ -50,6 +51,32 @@ impl ForeignWf {
         self.0.run.is_in_turn()
     }
 
+    /// Lets the engine record the outcomes so far, although the open turn will never end. Otherwise a turn that crashes
+    /// its process would repeat the step before it each time.
+    pub fn lose_turn(&self) {
+        self.0.run.state().has_lost_turn = true;
+    }
+
+    /// Returns the patches that the journal has. Ask before the first operation.
+    #[must_use]
+    pub fn recorded_patches(&self) -> Vec<String> {
+        let state = self.0.run.state();
+        let patches = state.steps.keys().filter_map(|step| step.name.strip_prefix(PATCH_PREFIX));
+        patches.chain(state.patches.keys().map(String::as_str)).map(str::to_owned).collect()
+    }
+
+    /// Returns whether the code has come further than any run before it, so that it gets new patches.
+    #[must_use]
+    pub fn is_past_journal(&self) -> bool {
+        self.0.run.state().is_past_journal()
+    }
+
+    /// Returns how often a compensation has made the instance stuck. This is the same throughout a run.
+    #[must_use]
+    pub fn given_up_compensations(&self) -> u32 {
+        self.0.run.state().given_up_compensations
+    }
+
     /// Notes the place of the next operation, for the case that the code differs from the journal.
     pub fn note_place(&self, place: &str) {
         let mut state = self.0.run.state();
@@ -84,13 +111,13 @@ impl ForeignWf {
         self.0.take_signal(name, check).await
     }
 
-    /// As [`Wf::call_child`].
+    /// As [`Wf::call_child`], with the fingerprint of `input`.
     ///
     /// # Errors
     /// As that.
-    pub async fn child(&self, child: ChildWorkflow, place: &str) -> Result<Bytes, WorkflowError> {
+    pub async fn child(&self, child: ChildWorkflow, input: &str, place: &str) -> Result<Bytes, WorkflowError> {
         let name = child.name().to_owned();
-        let args = self.fingerprint(&name, &String::from_utf8_lossy(child.input()), place);
+        let args = self.fingerprint(&name, input, place);
         self.0.child_step(&name, child, args).await
     }
 
@@ -105,6 +132,16 @@ impl ForeignWf {
     /// Always, if it returns.
     pub async fn refuse_input<T>(&self, workflow: &str, why: &str) -> Result<T, WorkflowError> {
         self.0.refuse_input(format!("{UNREADABLE_INPUT_PREFIX}{workflow}: {why}")).await
+    }
+
+    /// Makes the instance stuck because the code can't read the result of `what`, unless other code can.
+    pub async fn refuse_result<T>(&self, what: &str) -> T {
+        self.halt(format!("{UNREADABLE_RESULT_PREFIX}{what}")).await
+    }
+
+    /// Makes the instance stuck because its code keeps ending its process, unless other code doesn't.
+    pub async fn refuse_deadly_code<T>(&self, details: &str) -> T {
+        self.halt(format!("{DEADLY_CODE_PREFIX}{details}")).await
     }
 
     /// Makes the instance stuck.

@@ -455,8 +455,7 @@ impl Run {
     pub(super) fn next_record(&self, bytes_max: usize) -> Option<Record> {
         let now_ms = self.clock.now_ms();
         let mut state = self.state();
-        if state.open_turns > 0 {
-            // The steps that this turn asks for share a record with the outcome that led to them.
+        if state.holds_back_events(bytes_max) {
             return None;
         }
 

@@ -111,6 +111,10 @@ pub(super) struct State {
     pub(super) is_in_hash_order: bool,
     /// The questions that another process hasn't answered yet. While there is one, the code computes and doesn't wait.
     pub(super) open_turns: u32,
+    /// Whether that process has ended, so that its turn never will.
+    pub(super) has_lost_turn: bool,
+    /// How often a compensation has made the instance stuck.
+    pub(super) given_up_compensations: u32,
     /// Where code in another process has asked for its first new step, or else for its latest one.
     pub(super) place: Option<String>,
 }
@@ -260,7 +264,8 @@ impl State {
                 };
                 self.steps.entry(step.clone()).or_insert_with(step_state);
             }
-            Event::StepFailed { step, attempt, .. } if let Some(undone) = compensation::undone_step(step) => {
+            Event::StepFailed { step, attempt, last, .. } if let Some(undone) = compensation::undone_step(step) => {
+                self.given_up_compensations += u32::from(*last);
                 self.undo_failures.insert(undone, Failures { count: *attempt, last_ms: recorded.at_ms });
             }
             event if let Some(Request { step, action: Action::Skip, .. }) = Request::from_event(event) => {
@@ -428,6 +433,19 @@ impl State {
         }
     }
 
+    /// Returns whether the buffer waits for the end of a turn, so that the steps which that asks for share a record with
+    /// the outcome that led to them. It doesn't if the turn is lost, or if it has more than `bytes_max`.
+    pub(super) fn holds_back_events(&self, bytes_max: usize) -> bool {
+        if self.open_turns == 0 {
+            return false;
+        }
+
+        // Only the end of the turn would show whether the code still fits the journal.
+        let may_have_changed = self.unclaimed > 0 || self.halted.is_some();
+        let is_full = || self.buffer.iter().map(Event::approximate_bytes).sum::<usize>() > bytes_max;
+        may_have_changed || !(self.has_lost_turn || is_full())
+    }
+
     /// Returns whether the code is within a step or a wait that has no outcome.
     pub(super) fn is_in_step(&self) -> bool {
         self.active_attempts > 0 || !self.waits.is_empty()
@@ -511,8 +529,8 @@ impl State {
     /// can continue at once.
     pub(super) fn idle_until_ms(&self) -> Option<i64> {
         let is_ready = |wait: &Wait| matches!(wait, Wait::Signal(name) if self.find_signal(name).is_some());
-        if self.active_attempts > 0 || self.halted.is_some() || self.has_code_ended || self.waits.values().any(is_ready)
-        {
+        let is_working = self.active_attempts > 0 || self.open_turns > 0;
+        if is_working || self.halted.is_some() || self.has_code_ended || self.waits.values().any(is_ready) {
             return None;
         }
         self.waits.values().map(Wait::until_ms).min()
