@@ -9,6 +9,7 @@ mod document;
 mod export;
 mod files;
 mod lines;
+mod rollouts;
 mod search;
 #[cfg(test)]
 mod tests;
@@ -16,6 +17,7 @@ mod variables;
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
+use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use clap::Args;
@@ -23,7 +25,9 @@ use tiebeam_api::declared::Plan;
 use tiebeam_api::operations::PlanResources;
 
 use self::files::Application;
+use self::rollouts::Rollouts;
 use self::variables::VariableArgs;
+use crate::arguments;
 use crate::http::{self, Node};
 use crate::output::Output;
 
@@ -40,6 +44,12 @@ pub struct ApplyArgs {
     /// Allow changes that destroy data, such as pruning a topic or shortening its retention.
     #[arg(long)]
     delete_data: bool,
+    /// Wait until the deployments run, and fail with the last lines of one that is rolled back.
+    #[arg(long)]
+    wait: bool,
+    /// Stop waiting after this time, with status 1. The roll-outs go on. Default: 10m each, plus pulls and downloads.
+    #[arg(long, value_parser = arguments::duration, requires = "wait")]
+    timeout: Option<Duration>,
     #[command(flatten)]
     node: http::Address,
     /// A table for people, or JSON, one object a line.
@@ -109,7 +119,13 @@ pub fn apply(args: ApplyArgs) -> Result<ExitCode> {
         if !args.delete_data {
             check_keeps_data(&plan)?;
         }
-        changes::make(&node, application, &plan, args.output)
+
+        let rollouts = args.wait.then(|| Rollouts::before_changes(&node, &application)).transpose()?;
+        changes::make(&node, application, &plan, args.output)?;
+        match rollouts {
+            Some(rollouts) => rollouts.wait(&node, args.timeout),
+            None => rollouts::note_unfinished(&plan),
+        }
     }))
 }
 

@@ -28,7 +28,7 @@ use crate::http::{self, Node};
 use crate::output::{Output, printable, show, stdout, time};
 
 /// How many lines `logs --follow` asks for at once.
-const LINES_MAX: u32 = 1_000;
+pub(crate) const LINES_MAX: u32 = 1_000;
 
 /// How often it asks while there are fewer.
 const FOLLOW_INTERVAL: Duration = Duration::from_millis(500);

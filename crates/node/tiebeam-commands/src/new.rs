@@ -5,6 +5,7 @@ mod vendor;
 
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
 use clap::{Args, ValueEnum};
@@ -47,9 +48,10 @@ pub struct NewArgs {
     /// The directory to create. Its name, of lower-case letters, digits and hyphens, is that of the application.
     #[arg(value_name = "NAME")]
     dir: PathBuf,
-    /// The language of the workflow. With yaml, it is a definition that calls a worker in plain Python.
-    #[arg(long, value_enum, default_value_t = Language::Python)]
-    language: Language,
+    /// The language of the workflow. With yaml, it is a definition that calls a worker in plain Python. Default:
+    /// python if python3 has the package tiebeam, and otherwise yaml.
+    #[arg(long, value_enum)]
+    language: Option<Language>,
     /// For Rust, a clone of Tiebeam's repository or its Git URL. Default: the version on crates.io if this command is
     /// a published release, and otherwise a copy of its sources in the project.
     #[arg(long, value_name = "DIR_OR_URL")]
@@ -64,6 +66,11 @@ enum Language {
 }
 
 impl Language {
+    /// Chooses an application that runs on this machine as it is.
+    fn installed() -> Self {
+        if has_python_package() { Self::Python } else { Self::Yaml }
+    }
+
     fn templates(self) -> &'static [(&'static str, &'static str)] {
         match self {
             Self::Python => PYTHON,
@@ -77,15 +84,16 @@ impl Language {
 #[derive(Debug)]
 struct Created<'a> {
     name: &'a str,
+    language: Language,
     /// Where an application in Rust gets the crate `tiebeam`.
     library: Option<Library>,
 }
 
 /// Runs `tiebeam new`.
 pub fn run(args: &NewArgs) -> Result<()> {
-    let Created { name, library } = create(args)?;
+    let Created { name, language, library } = create(args)?;
     let dir = args.dir.display();
-    let test = match args.language {
+    let test = match language {
         Language::Python => "pytest",
         Language::Rust => "cargo test && cargo build",
         Language::Yaml => "python3 -m unittest",
@@ -99,8 +107,12 @@ pub fn run(args: &NewArgs) -> Result<()> {
     if let Some(library) = library {
         writeln!(out, "\n{}", library.describe())?;
     }
-    if matches!(args.language, Language::Python) {
-        writeln!(out, "\nBoth terminals need a Python with the package tiebeam[dev].")?;
+    match (language, args.language) {
+        (Language::Python, _) => writeln!(out, "\nBoth terminals need a Python with the package tiebeam[dev].")?,
+        (Language::Yaml, None) => {
+            writeln!(out, "\nIts workflow is in YAML. For one in Python, first install the package tiebeam[dev].")?;
+        }
+        _ => {}
     }
 
     if let Ok(Some(current)) = context::current()
@@ -123,6 +135,7 @@ fn create(NewArgs { dir, language, source }: &NewArgs) -> Result<Created<'_>> {
     );
     ensure!(!dir.exists(), "{} exists; hint: choose another name", dir.display());
 
+    let language = language.unwrap_or_else(Language::installed);
     let library = match language {
         Language::Rust => Some(Library::choose(source.as_deref())?),
         Language::Python | Language::Yaml => {
@@ -131,9 +144,20 @@ fn create(NewArgs { dir, language, source }: &NewArgs) -> Result<Created<'_>> {
         }
     };
 
-    let files = fill_templates(name, *language, library.as_ref());
+    let files = fill_templates(name, language, library.as_ref());
     write_all(dir, &files, library.as_ref()).with_context(|| format!("{} can't be written", dir.display()))?;
-    Ok(Created { name, library })
+    Ok(Created { name, language, library })
+}
+
+/// Asks the Python beside this command, as in a virtual environment, and the one on the `PATH`.
+fn has_python_package() -> bool {
+    let beside = std::env::current_exe().map(|command| command.with_file_name("python3"));
+    beside.into_iter().chain([PathBuf::from("python3")]).any(|python| {
+        let mut command = Command::new(python);
+        // `-P` keeps the files of the current directory from being imported.
+        command.args(["-P", "-c", "from tiebeam import App"]);
+        command.output().is_ok_and(|output| output.status.success())
+    })
 }
 
 /// Returns the paths and texts of the application's own files. Only an application in Rust has a library.
@@ -178,7 +202,7 @@ mod tests {
     fn rust_application_names_its_source_and_is_never_overwritten() {
         let parent = tempfile::tempdir().unwrap();
         let source = Some("https://git.example/tiebeam".to_owned());
-        let args = NewArgs { dir: parent.path().join("shop"), language: Language::Rust, source };
+        let args = NewArgs { dir: parent.path().join("shop"), language: Some(Language::Rust), source };
         assert_eq!(create(&args).unwrap().name, "shop");
         let read = |file: &str| std::fs::read_to_string(args.dir.join(file)).unwrap().parse::<toml::Table>().unwrap();
         assert_eq!(read("Cargo.toml")["dependencies"]["tiebeam"]["git"].as_str(), args.source.as_deref());
@@ -190,7 +214,7 @@ mod tests {
     fn repository_behind_ssh_is_fetched_by_git_itself() {
         let parent = tempfile::tempdir().unwrap();
         let source = Some("git@git.example:a/tiebeam.git".to_owned());
-        let args = NewArgs { dir: parent.path().join("shop"), language: Language::Rust, source };
+        let args = NewArgs { dir: parent.path().join("shop"), language: Some(Language::Rust), source };
         create(&args).unwrap();
 
         let config = std::fs::read_to_string(args.dir.join(".cargo/config.toml")).unwrap();
@@ -214,7 +238,7 @@ mod tests {
     fn invalid_name_writes_nothing() {
         let parent = tempfile::tempdir().unwrap();
         for name in ["Shop", "my shop", "a.b", "1st", "shop-", "ä", &"a".repeat(NAME_BYTES_MAX + 1)] {
-            let args = NewArgs { dir: parent.path().join(name), language: Language::Python, source: None };
+            let args = NewArgs { dir: parent.path().join(name), language: None, source: None };
             assert!(create(&args).unwrap_err().to_string().contains("can't name an application"), "{name}");
         }
         assert_eq!(parent.path().read_dir().unwrap().count(), 0);

@@ -67,7 +67,7 @@ impl TimeLeft {
 
 impl Node {
     /// Waits until all instances of a deployment run `version`. Fails if that was rolled back or replaced.
-    pub(super) fn wait_for_version(
+    pub(crate) fn wait_for_version(
         &self,
         name: &str,
         version: u64,
