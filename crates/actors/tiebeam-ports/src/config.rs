@@ -183,6 +183,12 @@ impl PortConfig {
         Self { main_signal: Some(Signal::INT), ..self }
     }
 
+    /// As [`signal_main_first`](Self::signal_main_first), but the program itself gets SIGQUIT, at which nginx stops
+    /// gracefully.
+    pub fn quit_main_first(self) -> Self {
+        Self { main_signal: Some(Signal::QUIT), ..self }
+    }
+
     /// Runs the program with these ids of a user, its group and its supplementary groups. The port starts only on
     /// Linux, and this process needs the capabilities `CAP_SETUID`, `CAP_SETGID` and `CAP_KILL`, which root has.
     pub fn user(mut self, uid: u32, gid: u32, groups: Vec<u32>) -> Self {

@@ -2,7 +2,7 @@
 
 use http::{HeaderName, HeaderValue, Request};
 use tiebeam_api::binding::{Bindings, Connection};
-use tiebeam_gateway::Gateway;
+use tiebeam_gateway::{DeploymentCallError, Gateway};
 use tiebeam_http::AllowedHosts;
 use tiebeam_http_tasks::percent_encoded;
 use tiebeam_states::definition::Resource;
@@ -106,6 +106,18 @@ fn function_error(body: &Value) -> TaskError {
     TaskError::new(body.get("errorType").and_then(Value::as_str).unwrap_or("Lambda.Unknown"), body.to_string())
 }
 
+/// Names the error with which a worker has answered: by its `errorType`, or by the word before its colon.
+fn worker_error(reason: &str) -> TaskError {
+    if let Some(body) = Value::parse(reason).ok().filter(|body| body.get("errorType").is_some()) {
+        return function_error(&body);
+    }
+
+    let word = reason.split(':').next().unwrap_or_default();
+    let is_name =
+        word.starts_with(char::is_uppercase) && word.chars().all(|it| it.is_alphanumeric() || "._".contains(it));
+    TaskError::new(if is_name { word } else { "Lambda.Unknown" }, reason)
+}
+
 /// Gives a passing failure of a function's target the name that it has in Lambda, which definitions retry.
 pub(crate) fn lambda_error(failure: TaskError) -> TaskError {
     let name = match failure.error.strip_prefix(names::HTTP_STATUS_PREFIX) {
@@ -152,7 +164,10 @@ async fn request_service(
     }
 
     let response = gateway.client(name).timeout(task.timeout()).request(request).await;
-    let response = response.map_err(|error| TaskError::new(NO_RESPONSE, tiebeam_world::error_chain(&error)))?;
+    let response = response.map_err(|error| match error {
+        DeploymentCallError::Worker { reason, .. } => worker_error(&reason),
+        error => TaskError::new(NO_RESPONSE, tiebeam_world::error_chain(&error)),
+    })?;
     let (head, body) = response.into_parts();
     let body = tiebeam_http_tasks::task_result(&format!("service {name}"), &head, &body, resource)?;
     if head.headers.contains_key(FUNCTION_ERROR) { Err(function_error(&body)) } else { Ok(body) }
@@ -161,6 +176,19 @@ async fn request_service(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn error_of_a_worker_has_its_own_name_and_never_that_of_an_outage() {
+        for (reason, expected) in [
+            (r#"{"errorType":"SoldOut","left":0}"#, "SoldOut"),
+            ("SoldOut: no pear is left", "SoldOut"),
+            ("Shop.SoldOut", "Shop.SoldOut"),
+            ("durian is not for sale: really", "Lambda.Unknown"),
+            ("", "Lambda.Unknown"),
+        ] {
+            assert_eq!(lambda_error(worker_error(reason)), TaskError::new(expected, reason));
+        }
+    }
 
     #[test]
     fn passing_failures_of_a_function_have_the_names_that_definitions_retry() {

@@ -17,7 +17,8 @@ pub use self::check::{INSTANCES_MAX, InvalidSpec, NAME_BYTES_MAX, SPEC_BYTES_MAX
 pub use self::module::{ACTOR_MEMORY_BYTES_MAX, Grants, MODULE_BYTES_MAX, ModuleSpec, ModuleView, check_module};
 pub use self::quantity::{Count, Cpu, Memory, TimeSpan};
 pub use self::service::{
-    DataSpec, ExposeSpec, FilesSpec, ImageSpec, ProcessSpec, PullPolicy, ServiceSpec, StopTarget, TcpSpec, VolumesSpec,
+    DataSpec, ExposeSpec, FilesSpec, ImageSpec, ProcessSpec, PullPolicy, ServiceSpec, StopSignal, StopTarget, TcpSpec,
+    VolumesSpec,
 };
 pub use self::spec::{
     ActorSpec, ContainerSpec, DeploymentSpec, HealthSpec, PlacementSpec, ProgramSpec, Protocol, ResourcesSpec, ScaleBy,

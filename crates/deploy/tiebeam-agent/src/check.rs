@@ -36,7 +36,7 @@ impl FailedCheck {
 pub(crate) async fn check(spec: &ServiceSpec, started: &Started, probe: &mut Probe) -> Result<(), FailedCheck> {
     let backend = &started.backend;
     if let Some(path) = &spec.health.http {
-        return match backend.get(path, timeout(spec)).await {
+        return match backend.get_with(path, &request_headers(spec), timeout(spec)).await {
             Ok(200..300) => Ok(()),
             Ok(status) => Err(FailedCheck::new(format!("GET {path} has status {status}"))),
             Err(failure) => Err(FailedCheck::of_call(&format!("GET {path} fails"), &failure, spec)),
@@ -51,7 +51,7 @@ pub(crate) async fn check(spec: &ServiceSpec, started: &Started, probe: &mut Pro
         Some(address) if spec.container.is_some() => probe.container(address, timeout(spec)).await,
         Some(address) => probe.program(address, timeout(spec)).await,
         None if spec.serves_http() => {
-            let status = backend.get("/", timeout(spec)).await;
+            let status = backend.get_with("/", &request_headers(spec), timeout(spec)).await;
             return status.map(drop).map_err(|failure| FailedCheck::of_call(silent, &failure, spec));
         }
         None => Ok(()),
@@ -74,6 +74,20 @@ pub(crate) async fn call(spec: &ServiceSpec, backend: &Backend) -> Result<(), Fa
     }
 }
 
+/// Returns the headers with which a check looks like a request through the ingress. In production, frameworks refuse
+/// other host names than their own, and redirect what hasn't come over HTTPS.
+fn request_headers(spec: &ServiceSpec) -> Vec<(&'static str, String)> {
+    let Some(expose) = &spec.expose else { return Vec::new() };
+    let mut headers = vec![("x-forwarded-for", "127.0.0.1".to_owned()), ("x-forwarded-proto", "https".to_owned())];
+
+    if let Some(host) = expose.hosts.iter().min_by_key(|host| host.starts_with('*')) {
+        let host = host.replacen('*', "www", 1);
+        headers.push(("x-forwarded-host", host.clone()));
+        headers.push(("host", host));
+    }
+    headers
+}
+
 fn timeout(spec: &ServiceSpec) -> Duration {
     spec.health.interval.duration().max(CHECK_TIMEOUT_MIN)
 }
@@ -91,7 +105,22 @@ fn listening_hint(spec: &ServiceSpec) -> String {
 
 #[cfg(test)]
 mod tests {
+    use tiebeam_api::deployment::ExposeSpec;
+
     use super::*;
+
+    #[test]
+    fn check_names_a_host_of_the_deployment_and_prefers_one_without_a_wildcard() {
+        let host_for = |hosts: &[&str]| {
+            let mut spec = ServiceSpec::default();
+            spec.expose.insert(ExposeSpec::default()).hosts = hosts.iter().map(ToString::to_string).collect();
+            request_headers(&spec).into_iter().find(|(name, _)| *name == "host").map(|(_, host)| host)
+        };
+        assert_eq!(host_for(&["*.a.example", "b.example", "c.example"]).unwrap(), "b.example");
+        assert_eq!(host_for(&["*.a.example"]).unwrap(), "www.a.example");
+        assert_eq!(host_for(&[]), None);
+        assert_eq!(request_headers(&ServiceSpec::default()), []);
+    }
 
     #[test]
     fn only_a_result_that_is_an_error_fails_a_check() {

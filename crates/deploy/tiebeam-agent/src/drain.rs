@@ -19,6 +19,9 @@ const TRANSFER_WAIT_MAX: Duration = Duration::from_secs(300);
 /// Then the instance is stopped.
 const BLOCKING_TRANSFER_WAIT_MAX: Duration = Duration::from_secs(30);
 
+/// How long a stop waits until the connections that it closes are gone.
+const CLOSE_WAIT: Duration = Duration::from_secs(1);
+
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Ends the registration, and waits for the running calls. Those without an end, such as WebSockets, get
@@ -36,6 +39,11 @@ pub(crate) async fn finish_calls(instance: &Instance, endpoint: &mut Endpoint) {
         if !drain.continues(now().since(began), calls) {
             let Calls { unanswered, uploads, downloads } = calls;
             tracing::debug!(%instance, unanswered, uploads, downloads, "stop no longer waits for the running calls");
+            // A database waits for its clients to leave, and a pool never does. An HTTP server closes its WebSockets
+            // itself, and says why.
+            if instance.spec.tcp.is_some() {
+                let _ = timeout(CLOSE_WAIT, endpoint.close_connections()).await;
+            }
             return;
         }
     }

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use tiebeam_api::deployment::{ServiceSpec, StopTarget};
+use tiebeam_api::deployment::{ServiceSpec, StopSignal, StopTarget};
 use tiebeam_ports::PortConfig;
 use tiebeam_world::blocking_io;
 
@@ -82,8 +82,13 @@ impl ProgramSetup {
         }
 
         if spec.process.stop == StopTarget::Main {
-            // Most Rust programs wait only for Ctrl-C.
-            config = if self.node.is_some() { config.interrupt_main_first() } else { config.signal_main_first() };
+            config = match spec.process.signal {
+                Some(StopSignal::Interrupt) => config.interrupt_main_first(),
+                Some(StopSignal::Quit) => config.quit_main_first(),
+                // Most Rust programs wait only for Ctrl-C.
+                None if self.node.is_some() => config.interrupt_main_first(),
+                _ => config.signal_main_first(),
+            };
         }
         config.mark(self.mark)
     }

@@ -1,6 +1,7 @@
 //! One run of an instance, from its start until it has ended or was stopped.
 
 use std::future::pending;
+use std::os::unix::process::ExitStatusExt as _;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -8,6 +9,7 @@ use std::time::Duration;
 use futures::StreamExt as _;
 use futures::future::join;
 use futures::stream::BoxStream;
+use rustix::process::Signal;
 use tiebeam_actor::{ExitReason, Pid, Starter, Supervisor};
 use tiebeam_api::deployment::{ServiceSpec, Workload};
 use tiebeam_cluster::Lease;
@@ -87,10 +89,21 @@ pub(crate) async fn once(instance: &Arc<Instance>, starter: Starter, exits: &Exi
     };
 
     let result = result.map_err(|reason| guard.explain(reason));
+    if result.is_ok() && guard.observer.as_ref().is_some_and(was_killed) {
+        let timeout = instance.stop_timeout();
+        instance.note(&format!(
+            "was killed, since it hadn't ended after {timeout:?}; hint: process.signal, update.stop_timeout"
+        ));
+    }
+
     drop(guard);
     instance.update_load(|load| *load = Load::default());
     let _ = timeout(LAST_OUTPUT_WAIT, copy_output).await;
     result
+}
+
+fn was_killed(observer: &PortObserver) -> bool {
+    observer.status().last_exit.is_some_and(|exit| exit.signal() == Some(Signal::KILL.as_raw()))
 }
 
 /// Checks that the instance may run, and collects what its start needs.

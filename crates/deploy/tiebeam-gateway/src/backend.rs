@@ -136,8 +136,28 @@ impl Backend {
     /// # Errors
     /// [`Failure`].
     pub async fn get(&self, path: &str, timeout: Duration) -> Result<u16, Failure> {
+        self.get_with(path, &[], timeout).await
+    }
+
+    /// As [`Backend::get`], with these headers.
+    ///
+    /// # Errors
+    /// [`Failure`].
+    pub async fn get_with(
+        &self,
+        path: &str,
+        headers: &[(&'static str, String)],
+        timeout: Duration,
+    ) -> Result<u16, Failure> {
+        let mut header_map = HeaderMap::new();
+        for (name, value) in headers {
+            let value =
+                value.parse().map_err(|_| Failure::Invalid(format!("header {name} has a control character")))?;
+            header_map.insert(*name, value);
+        }
+
         let pool = self.pool().ok_or_else(|| Failure::Invalid("it doesn't speak HTTP".to_owned()))?;
-        let request = ProxyRequest::parse("GET", path.to_owned(), HeaderMap::new(), Upload::Whole(Bytes::new()))?;
+        let request = ProxyRequest::parse("GET", path.to_owned(), header_map, Upload::Whole(Bytes::new()))?;
         let answer = tiebeam_world::timeout(timeout, pool.send(&request, &|| ()).boxed()).await;
         let Answer { status, content, .. } = answer.unwrap_or(Err(Failure::Timeout))?;
         if let Content::Body(mut body) = content {

@@ -9,7 +9,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::{Buf as _, Bytes};
-use futures::future::select;
+use futures::future::{OptionFuture, select};
 use hyper::upgrade::Upgraded;
 use hyper_util::rt::TokioIo;
 use socket2::SockRef;
@@ -103,6 +103,7 @@ impl ByteStream {
             result = both => result,
             error = abandoned => Err(error),
             () = idle(&moved_at, idle_timeout) => Err(io::ErrorKind::TimedOut.into()),
+            Some(()) = OptionFuture::from(running.map(RunningCall::closing)) => Err(io::ErrorKind::ConnectionAborted.into()),
         };
 
         for end in [self, other] {

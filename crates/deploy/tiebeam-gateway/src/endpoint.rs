@@ -121,6 +121,13 @@ impl Endpoint {
         self.instance.meter.idle().await;
     }
 
+    /// Resets the TCP connections and WebSockets that are still open, and waits until no call is running. The caller
+    /// limits the time. Cancel safe.
+    pub async fn close_connections(&mut self) {
+        self.instance.meter.close_connections();
+        self.drain().await;
+    }
+
     /// Returns the calls up to now.
     #[must_use]
     pub fn load(&self) -> EndpointLoad {

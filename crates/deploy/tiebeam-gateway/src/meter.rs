@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tiebeam_wire::Instant;
 use tiebeam_world::lock;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 
 use crate::message::Failure;
 
@@ -52,6 +52,8 @@ pub(crate) enum Phase {
 pub(crate) struct Meter {
     counts: Mutex<Counts>,
     idle: Notify,
+    /// Whether the connections that are still open must end.
+    is_closing: watch::Sender<bool>,
 }
 
 #[derive(Debug, Default)]
@@ -115,6 +117,10 @@ impl Meter {
         lock(&self.counts).answered
     }
 
+    pub(crate) fn close_connections(&self) {
+        self.is_closing.send_replace(true);
+    }
+
     /// Waits until no call is running. Cancel safe.
     pub(crate) async fn idle(&self) {
         loop {
@@ -128,6 +134,12 @@ impl Meter {
 }
 
 impl RunningCall {
+    /// Waits until the node no longer lets this connection last. Cancel safe.
+    pub(crate) async fn closing(&self) {
+        // Can't fail, because `self` keeps the sender.
+        let _ = self.meter.is_closing.subscribe().wait_for(|is_closing| *is_closing).await;
+    }
+
     pub(crate) fn enter(&mut self, phase: Phase) {
         let mut counts = lock(&self.meter.counts);
         counts.by_phase[self.phase as usize] -= 1;

@@ -7,7 +7,7 @@ mod socket;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use http::header::{CONTENT_LENGTH, HOST, VIA};
+use http::header::{CONTENT_LENGTH, HOST, LOCATION, VIA};
 use http::{HeaderMap, HeaderValue, Method, StatusCode};
 
 use self::http1::Http1Pool;
@@ -55,7 +55,22 @@ impl Pool {
         if answer.status != StatusCode::SWITCHING_PROTOCOLS {
             remove_upgrade(&mut answer.headers);
         }
+        if !request.headers.contains_key(HOST) {
+            self.remove_own_origin(&mut answer.headers);
+        }
         Ok(answer)
+    }
+
+    /// Turns a redirect to the instance's own address, which no client can reach, into one to a path.
+    fn remove_own_origin(&self, headers: &mut HeaderMap) {
+        let location = headers.get(LOCATION).map(HeaderValue::as_bytes);
+        let path = location.and_then(|url| url.strip_prefix(b"http://")?.strip_prefix(self.host.as_bytes()));
+        // Clients would take what follows two slashes for a host.
+        if let Some(path) = path.filter(|path| path.starts_with(b"/") && !matches!(path.get(1), Some(b'/' | b'\\')))
+            && let Ok(path) = HeaderValue::from_bytes(path)
+        {
+            headers.insert(LOCATION, path);
+        }
     }
 
     /// A server may close an idle connection at any time. A request that can be repeated then takes a new one. For

@@ -12,7 +12,7 @@
 //! | `Tiebeam-Timeout-Ms` | How long the response may take to begin, from 1 to 3,600,000. Default: 30,000. |
 //! | `Idempotency-Key` | Allows a retry if the instance is lost. The service must recognise the repetition. |
 //! | `X-Forwarded-Prefix` | Tells the instance its prefix, `/services/NAME`. |
-//! | `Location` | In a response, a path that begins with `/` gets this prefix. |
+//! | `Location` | In a response, a path that begins with `/`, or a URL of the instance itself, gets this prefix. |
 //! | `Tiebeam-Error` | In a response, says why the node answers instead of an instance. |
 //!
 //! These routes share their origin with the dashboard, so the node changes some headers:

@@ -278,17 +278,19 @@ impl<'a> Records<'a> {
 
 /// Refuses a spec that some core of a cluster at `version` may be unable to read.
 pub(crate) fn check_version(spec: &ServiceSpec, version: ClusterVersion) -> Result<(), Problem> {
-    match spec.added_tables().next() {
-        Some(table) if version < ClusterVersion::V4 => Err(Problem::conflict(format!(
-            "the table [{table}] of {} needs cluster version 4; hint: tiebeam upgrade finalize",
-            spec.name
-        ))),
-        _ if spec.process.code && version < ClusterVersion::V5 => Err(Problem::conflict(format!(
-            "process.code of {} needs cluster version 5; hint: tiebeam upgrade finalize",
-            spec.name
-        ))),
-        _ => Ok(()),
+    let name = &spec.name;
+    if let Some(table) = spec.added_tables().next().filter(|_| version < ClusterVersion::V4) {
+        let reason = format!("the table [{table}] of {name} needs cluster version 4; hint: tiebeam upgrade finalize");
+        return Err(Problem::conflict(reason));
     }
+
+    let keys = [("process.code", spec.process.code), ("process.signal", spec.process.signal.is_some())];
+    if let Some((key, _)) = keys.iter().find(|(_, is_set)| *is_set && version < ClusterVersion::V5) {
+        return Err(Problem::conflict(format!(
+            "{key} of {name} needs cluster version 5; hint: tiebeam upgrade finalize"
+        )));
+    }
+    Ok(())
 }
 
 pub(crate) fn not_found(name: &str) -> Problem {

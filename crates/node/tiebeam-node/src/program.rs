@@ -190,6 +190,9 @@ impl Node {
     }
 }
 
+/// Signals within this time count as one. `timeout` and some supervisors signal a process and then its whole group.
+const SAME_SIGNAL_WITHIN: Duration = Duration::from_millis(250);
+
 /// The handlers of the signals that would otherwise end the process.
 struct Signals {
     terminate: Signal,
@@ -212,6 +215,18 @@ impl Signals {
         tokio::select! {
             _ = self.terminate.recv() => "received SIGTERM",
             _ = self.interrupt.recv() => "received Ctrl-C",
+        }
+    }
+
+    /// As [`Signals::stop`], but ignores the signals that belong to the first one.
+    async fn repeated_stop(&mut self) -> &'static str {
+        let began = tiebeam_world::now();
+        loop {
+            let cause = self.stop().await;
+            if tiebeam_world::now().since(began) >= SAME_SIGNAL_WITHIN {
+                return cause;
+            }
+            tracing::debug!(cause, "signal has come together with the first one, so the graceful stop goes on");
         }
     }
 }
@@ -252,7 +267,7 @@ async fn serve(node: Node, mut signals: Signals, parent_ended: Option<ParentEnde
                 tracing::debug!(?stop_timeout, "stop takes too long for a node with a parent, ending without it");
             }
         }
-        cause = signals.stop() => tracing::warn!("ending without a graceful stop: {cause}"),
+        cause = signals.repeated_stop() => tracing::warn!("ending without a graceful stop: {cause}"),
     }
     result
 }

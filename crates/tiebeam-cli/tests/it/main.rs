@@ -32,6 +32,7 @@ mod durable;
 mod events_command;
 mod flights;
 mod health;
+mod hosting;
 mod http;
 mod https;
 mod idempotency;

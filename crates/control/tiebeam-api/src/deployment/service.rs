@@ -164,12 +164,30 @@ pub struct ProcessSpec {
     /// The processes that are asked to stop.
     #[serde(skip_serializing_if = "is_default")]
     pub stop: StopTarget,
+    /// The signal that asks its main process to stop. Default: SIGTERM, or SIGINT for a node. Needs cluster version 5.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub signal: Option<StopSignal>,
     /// Whether it is a Tiebeam node, which gets an identity in this cluster.
     #[serde(skip_serializing_if = "is_default")]
     pub node: bool,
     /// Whether it has durable actors or workflows, for which it connects to its node. Needs cluster version 5.
     #[serde(skip_serializing_if = "is_default")]
     pub code: bool,
+}
+
+/// A signal that asks a program to stop.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub enum StopSignal {
+    /// What most programs expect.
+    #[serde(rename = "SIGTERM")]
+    Terminate,
+    /// As Ctrl-C. PostgreSQL then doesn't wait for its clients.
+    #[serde(rename = "SIGINT")]
+    Interrupt,
+    /// With this, nginx and PHP-FPM finish their requests.
+    #[serde(rename = "SIGQUIT")]
+    Quit,
 }
 
 /// The processes of a program that get SIGTERM.

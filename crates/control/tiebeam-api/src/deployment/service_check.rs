@@ -6,7 +6,7 @@ use super::check::{
     Checked, InvalidSpec, SPAN_MAX, check_secret_path, check_size, check_variable_name, is_name, read, require,
 };
 use super::quantity::TimeSpan;
-use super::service::ServiceSpec;
+use super::service::{ServiceSpec, StopTarget};
 use super::spec::Protocol;
 
 /// The number of pairs of a host and a path that one version claims. More are refused.
@@ -107,6 +107,12 @@ impl ServiceSpec {
         }
         let is_conflict = self.process.node && self.serves_messages();
         require!(!is_conflict, "process.node", "it needs program.protocol = \"none\" or \"http\"");
+        let has_signal_for_group = self.process.signal.is_some() && self.process.stop == StopTarget::Group;
+        require!(
+            !has_signal_for_group,
+            "process.signal",
+            "it goes to the main process, so it needs process.stop = \"main\""
+        );
         require!(!(self.process.node && self.process.code), "process.code", "a node offers its code itself");
         Ok(())
     }

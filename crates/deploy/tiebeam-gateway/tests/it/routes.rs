@@ -110,3 +110,19 @@ async fn chunked_request_gets_a_length_up_to_the_limit_and_streams_beyond_it() {
         assert_eq!(ask(&host, Request::post("/services/shop"), body).await.1, format!("{has_length} {size}"));
     }
 }
+
+#[tokio::test]
+async fn redirect_to_the_address_of_the_instance_stays_below_its_prefix() {
+    let host = Host::core().await;
+    let redirect = async |headers: http::HeaderMap, rest: String| {
+        axum::response::Redirect::to(&format!("http://{}{rest}", headers["host"].to_str().unwrap()))
+    };
+    let _instance = host.serve("0", http_server(Router::new().fallback(redirect)).await);
+
+    let (head, _) = ask(&host, Request::post("/services/shop"), "/items/?a").await;
+    assert_eq!(head.headers["location"], "/services/shop/items/?a");
+    for other in ["0/items", "//example.org/"] {
+        let (head, _) = ask(&host, Request::post("/services/shop"), other).await;
+        assert!(head.headers["location"].to_str().unwrap().starts_with("http://127.0.0.1:"));
+    }
+}
