@@ -4,7 +4,7 @@ use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 
 use tiebeam_node::wire::Role;
-use tiebeam_testkit::{NodeFile, Site, Wait};
+use tiebeam_testkit::{NodeFile, Site, Wait, signal};
 
 /// Answers only requests for its own host that have come over HTTPS.
 const WEB: &str = r#"
@@ -94,4 +94,17 @@ fn database_with_an_idle_client_ends_cleanly_and_a_kill_is_reported() {
     wait_for_line("v2: clean end after SIGINT");
     deploy("");
     wait_for_line("v3: tiebeam: instance was killed, since it hadn't ended after 1s");
+}
+
+#[test]
+fn two_signals_at_once_leave_the_stop_graceful() {
+    let site = Site::new();
+    let mut node = site.start(&site.node(1, Role::Core).text());
+
+    // The frozen node gets both signals together, however busy the machine is.
+    for name in ["-STOP", "-TERM", "-INT", "-CONT"] {
+        signal(name, node.id());
+    }
+    node.until("node stopped");
+    assert!(node.wait().success());
 }
