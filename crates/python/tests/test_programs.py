@@ -231,6 +231,20 @@ def test_workflow_that_crashes_its_program_repeats_no_step_and_is_stuck_in_the_e
         assert client.run(quick, 0) == "1"
 
 
+def test_workflows_that_wait_behind_deadly_ones_are_not_blamed(node, client, traces):
+    with deployed(node, traces.folder):
+        deadly_ones, harmless = [], []
+        for name in ("d1", "d2"):
+            traces.open_gate(name)
+            deadly_ones.append(client.start(deadly, name))
+            harmless += [client.start(quick, 0) for _ in range(20)]
+
+        for handle in deadly_ones:
+            with pytest.raises(tiebeam.WorkflowFailed, match="is stuck"):
+                handle.result(timeout=150)
+        assert [handle.result(timeout=90) for handle in harmless] == ["1"] * 40
+
+
 def test_routes_and_schedules_reach_the_code(node, client, tmp_path):
     resources = """
         topics.amounts.partitions = 1

@@ -16,7 +16,8 @@ import pytest
 from tiebeam import ConfigurationError, UnfitValue
 from tiebeam._json import dumps, encode, loads
 from tiebeam._schema import schema
-from tiebeam._types import STRICT, decode, read_back
+from tiebeam._types import STRICT, check_result, decode, read_back
+from tiebeam._workflows.fingerprint import fingerprint
 
 
 class Colour(enum.Enum):
@@ -142,6 +143,56 @@ def test_union_whose_classes_look_alike_is_refused():
         STRICT.of(Tree | Opened)
     with pytest.raises(ConfigurationError, match="JSON can't tell a datetime from a date"):
         STRICT.of(datetime | date)
+
+
+@pytest.mark.parametrize("hint", [float | timedelta, str | Colour, int | Colour, dict[str, int] | Tree])
+def test_union_whose_values_would_change_their_type_is_refused(hint):
+    with pytest.raises(ConfigurationError, match="JSON can't tell"):
+        STRICT.of(hint)
+
+
+class Tagged(pydantic.BaseModel):
+    ids: set[int] = pydantic.Field(alias="Ids")
+    groups: dict[str, list[frozenset[int]]] = {}
+
+
+def test_sets_in_a_model_are_written_in_one_order():
+    # 7 and 15 collide in a small set, so their order is that of their insertion.
+    first, second = (Tagged(Ids=ids, groups={"a": [ids]}) for ids in ([7, 15], [15, 7]))
+    assert list(first.ids) != list(second.ids)
+
+    assert encode(first) == encode(second)
+    assert fingerprint(first) == fingerprint(second)
+    assert read_back(Tagged, encode(first)) == first
+
+
+@dataclass(frozen=True)
+class Options:
+    is_urgent: bool = False
+
+
+@dataclass
+class WithOptions:
+    options: Options = field(default_factory=Options)
+
+
+def test_fingerprint_leaves_out_nested_defaults():
+    assert fingerprint([WithOptions(), {Options()}]) == [{}, [{}]]
+    assert fingerprint(WithOptions(Options(is_urgent=True))) == {"options": {"is_urgent": True}}
+
+
+@dataclass
+class Doubled:
+    amount: int
+
+    def __post_init__(self):
+        self.amount *= 2
+
+
+def test_result_of_a_step_may_have_more_fields_than_its_type_but_must_not_change():
+    check_result(list[Address], [{"city": "a", "added": 1}])
+    with pytest.raises(UnfitValue, match="2 would come back as 4"):
+        check_result(Doubled, encode(Doubled(1)))
 
 
 def test_schema_names_the_required_fields():

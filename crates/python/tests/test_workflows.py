@@ -445,6 +445,36 @@ def test_forgotten_await_makes_the_instance_stuck(kit, makes_a_task):
     assert status == "stuck" and error.startswith("code ends before the operation at test_workflows.py:")
 
 
+@app.workflow
+async def forgets_to_continue(wf: Wf) -> None:
+    wf.continue_as_new()
+
+
+def test_continuation_needs_its_await_too(kit):
+    status, error = failure_of(kit.start(forgets_to_continue))
+    assert status == "stuck" and error.startswith("code ends before the operation at test_workflows.py:")
+
+
+@app.workflow
+async def cancels_the_queued(wf: Wf) -> str:
+    room = asyncio.Semaphore(1)
+
+    async def in_turn(operation):
+        async with room:
+            await operation
+
+    tasks = [asyncio.create_task(in_turn(wf.call(hold, name))) for name in "abcd"]
+    await tasks[0]
+    for task in tasks:
+        task.cancel()
+    await asyncio.gather(*tasks, return_exceptions=True)
+    return "done"
+
+
+def test_operation_of_a_cancelled_task_is_not_forgotten(kit):
+    assert kit.run(cancels_the_queued) == "done"
+
+
 @dataclass
 class OldItem:
     sku: str

@@ -117,7 +117,29 @@ def _dump_model(model: Any) -> Any:
         raise UnfitValue(
             f"{reason}; hint: is it secret, excluded, renamed, or changed by a validator?", f".{changed[0]}" if changed else ""
         )
-    return data
+    return with_sorted_sets(model, data)
+
+
+def with_sorted_sets(value: Any, data: Any) -> Any:
+    """`data` is pydantic's dump of `value`, which has the items of sets in the order of their hashes."""
+    if getattr(value, "__pydantic_root_model__", False):
+        return with_sorted_sets(value.root, data)
+
+    # A serializer of the model may have given the data another shape.
+    if isinstance(data, list) and isinstance(value, list | tuple | set | frozenset) and len(data) == len(value):
+        items = [with_sorted_sets(item, dumped) for item, dumped in zip(value, data, strict=True)]
+        return sorted(items, key=dumps) if isinstance(value, set | frozenset) else items
+    if not isinstance(data, dict):
+        return data
+
+    fields: dict[str, Any] = {}
+    if is_model(value.__class__):
+        fields = {field.serialization_alias or name: getattr(value, name) for name, field in type(value).model_fields.items()}
+    elif dataclasses.is_dataclass(value):
+        fields = {name: getattr(value, name) for name in field_names(value.__class__)}
+    elif isinstance(value, Mapping) and len(data) == len(value):
+        fields = dict(zip(data, value.values(), strict=True))
+    return {name: with_sorted_sets(fields.get(name), dumped) for name, dumped in data.items()}
 
 
 def _items(items: Iterable[object], depth: int) -> list[Any]:

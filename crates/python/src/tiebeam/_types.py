@@ -88,7 +88,7 @@ class Readers:
             return _parser(hint)
         if origin is typing.Literal:
             return _choice(arguments)
-        if isinstance(hint, type) and issubclass(hint, Enum):
+        if _is_enum(hint):
             return _choice(tuple(hint))
 
         if len(alternatives(hint)) > 1:
@@ -109,7 +109,7 @@ class Readers:
     def _union(self, hint: Any) -> Reader:
         members = alternatives(hint)
         _check_distinct([member for member in members if is_record(member)])
-        _check_one_text(members)
+        _check_forms(members)
         if int in members and float in members:
             members = tuple(member for member in members if member not in (int, float)) + (_Number,)
 
@@ -220,6 +220,20 @@ def read_back(hint: Any, data: Any) -> Any:
     value = STRICT.of(hint)(encode(data))
     check_unchanged(data, encode(value))
     return value
+
+
+def check_result(hint: Any, data: Any) -> None:
+    """As `read_back`, for the result of a step. Its reader ignores the fields that the type lacks, and so does this."""
+    again = encode(decode(hint, encode(data)))
+    check_unchanged(_only_fields_of(again, data), again)
+
+
+def _only_fields_of(model: Any, data: Any) -> Any:
+    if isinstance(model, dict) and isinstance(data, dict):
+        return {name: _only_fields_of(model[name], value) for name, value in data.items() if name in model}
+    if isinstance(model, list) and isinstance(data, list) and len(model) == len(data):
+        return [_only_fields_of(*pair) for pair in zip(model, data, strict=True)]
+    return data
 
 
 def _expect(cls: type, data: Any) -> Any:
@@ -340,10 +354,31 @@ def _check_distinct(records: list[Any]) -> None:
             )
 
 
-def _check_one_text(members: tuple[Any, ...]) -> None:
-    texts = [member.__name__ for member in members if member is str or member in _FROM_TEXT]
-    if len(texts) > 1:
-        raise ConfigurationError(f"JSON can't tell a {texts[0]} from a {texts[1]}, since both are text; hint: choose one")
+def _check_forms(members: tuple[Any, ...]) -> None:
+    """Refuse a union in which a value of one type would come back as one of another."""
+    for first, second in itertools.combinations(members, 2):
+        are_alike = {first, second} == {int, float} or all(map(is_record, (first, second))) or all(map(_is_enum, (first, second)))
+        shared = _forms(first) & _forms(second)
+        if shared and not are_alike:
+            raise ConfigurationError(
+                f"JSON can't tell a {name_of(first)} from a {name_of(second)}, since both are {min(shared)}; hint: choose one"
+            )
+
+
+def _forms(hint: Any) -> set[str]:
+    if _is_enum(hint):
+        return set().union(*(_forms(type(member.value)) for member in hint))
+    if hint is str or hint in _FROM_TEXT:
+        return {"text"}
+    if hint in (int, float, timedelta):
+        return {"numbers"}
+    if is_record(hint) or (typing.get_origin(hint) or hint) in MAPPINGS:
+        return {"objects"}
+    return set()
+
+
+def _is_enum(hint: Any) -> bool:
+    return isinstance(hint, type) and issubclass(hint, Enum)
 
 
 def _tags(cls: Any) -> dict[str, set[Any]]:

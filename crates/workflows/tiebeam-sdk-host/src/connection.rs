@@ -143,6 +143,10 @@ impl Connection {
         Ended
     }
 
+    pub(crate) fn has_ended(&self) -> bool {
+        self.0.end.borrow().is_some()
+    }
+
     /// Waits for the end of the connection, and returns its reason. Cancel safe.
     pub(crate) async fn ended(&self) -> SessionEnd {
         let mut end = self.0.end.subscribe();

@@ -126,6 +126,10 @@ impl Jobs {
     async fn send(&self, jobs: &[Job], described: &[protocol::jobs::Job<'_>]) -> Result<Vec<JobReply>, NoAnswer> {
         let admitted = timeout(QUEUE_TIMEOUT, self.admission.admit(jobs.iter().map(Work::of_job).collect())).await;
         let admitted = admitted.map_err(|_| NoAnswer)?;
+        if self.connection.has_ended() {
+            admitted.withdraw();
+            return Err(NoAnswer);
+        }
 
         let sent_at = tiebeam_world::now();
         let replies = self.connection.ask(&Request::Jobs(described), "reply to jobs").await?;

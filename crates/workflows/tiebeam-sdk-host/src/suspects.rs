@@ -122,6 +122,11 @@ impl Admission {
 }
 
 impl Admitted<'_> {
+    /// Notes that the program never got the work, as when it had ended during the wait for it.
+    pub(crate) fn withdraw(mut self) {
+        self.work.clear();
+    }
+
     /// Notes that the program has answered in time.
     pub(crate) fn finish(mut self) {
         let mut suspects = lock(&self.suspects.0);

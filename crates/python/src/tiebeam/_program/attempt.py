@@ -14,7 +14,7 @@ from typing import Any
 from tiebeam._json import dumps, encode
 from tiebeam._program.workers import Workers
 from tiebeam._traceback import describe
-from tiebeam._types import decode, read_back
+from tiebeam._types import check_result, decode
 from tiebeam._workflows.step import CURRENT_STEP, PlannedStep, Step
 from tiebeam.errors import Permanent, Refused, UnfitValue
 
@@ -111,7 +111,7 @@ class Attempt:
             data = None if self._is_undo else encode(result)
             if not self._is_undo:
                 # Once it is recorded, no corrected step could replace it.
-                read_back(self._planned.result_hint, data)
+                check_result(self._planned.result_hint, data)
 
             reply = dumps({"value": data})
             if len(reply) > _VALUE_BYTES_MAX:

@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import collections
 import contextvars
+import inspect
 import itertools
 import logging
 import sys
@@ -39,12 +40,23 @@ class _Future(asyncio.Future[Any]):
         return self._number
 
 
+def is_unbegun(value: object) -> bool:
+    return inspect.iscoroutine(value) and inspect.getcoroutinestate(value) == inspect.CORO_CREATED
+
+
 class _Task(asyncio.Task[Any]):
     """The same for tasks. A task group cancels its tasks in the order of their hashes."""
 
     def __init__(self, loop: Loop, coroutine: Any, options: dict[str, Any]) -> None:
         self._number = next(loop.task_numbers)
+        self._given_up = loop.given_up
         super().__init__(coroutine, loop=loop, **options)
+
+    def cancel(self, msg: Any = None) -> bool:
+        frame = getattr(self.get_coro(), "cr_frame", None)
+        if frame is not None:
+            self._given_up.update(filter(is_unbegun, frame.f_locals.values()))
+        return super().cancel(msg)
 
     def __hash__(self) -> int:
         return self._number
@@ -66,6 +78,8 @@ class Loop(asyncio.AbstractEventLoop):
         self.task_numbers = itertools.count()
         self.tasks: set[asyncio.Task[Any]] = set()
         """The tasks that haven't ended."""
+        self.given_up: set[object] = set()
+        """The coroutines that tasks had yet to await when they were cancelled."""
         self.new_timers: list[Timer] = []
         self.error: BaseException | None = None
         """The first exception of a callback."""

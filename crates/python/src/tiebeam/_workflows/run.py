@@ -4,17 +4,16 @@ from __future__ import annotations
 
 import asyncio
 import contextvars
-import inspect
 import logging
 from collections.abc import Callable, Coroutine
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, NoReturn
 
 from tiebeam._json import encode
 from tiebeam._traceback import describe, place_of
 from tiebeam._types import decode, decode_payload
 from tiebeam._workflow import Workflow
-from tiebeam._workflows.loop import Loop, Timer
+from tiebeam._workflows.loop import Loop, Timer, is_unbegun
 from tiebeam._workflows.step import PlannedStep
 from tiebeam.errors import Abort, Refused, StepFailed, UnfitValue
 
@@ -158,8 +157,15 @@ class Run:
                 self.add({"patch": {"name": name, "is_deprecated": is_deprecated}}, place)
         return self._patches[name]
 
-    def continue_as_new(self, input: Any) -> None:
-        self._end = self._end or {"continue": input}
+    def continue_as_new(self, input: Any, place: str) -> Coroutine[Any, Any, NoReturn]:
+        async def end() -> NoReturn:
+            self._end = self._end or {"continue": input}
+            await self.loop.create_future()
+            raise AssertionError("nothing completes that future")
+
+        coroutine = end()
+        self._unawaited[object()] = (coroutine, place)
+        return coroutine
 
     def _drop(self, id: int) -> None:
         if self._open.pop(id, None) is None:
@@ -221,7 +227,7 @@ class Run:
 
     def _find_forgotten(self) -> dict[str, Any] | None:
         """Code that ends without awaiting an operation would succeed without its effect."""
-        places = [place for coroutine, place in self._unawaited.values() if inspect.getcoroutinestate(coroutine) == inspect.CORO_CREATED]
+        places = [place for coroutine, place in self._unawaited.values() if is_unbegun(coroutine) and coroutine not in self.loop.given_up]
         places += [operation["at"] for operation in self._new.values() if operation["action"].keys() & _EFFECTS]
         if not places:
             return None

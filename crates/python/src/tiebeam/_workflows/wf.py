@@ -177,16 +177,14 @@ class Wf:
         """Stand in for `patched` once no instance takes the old path, until those that have seen `patched` have ended."""
         self._run.patch(checked_text("the name of a patch", name), place_of(sys._getframe(1)), is_deprecated=True)
 
-    async def continue_as_new(self, input: object = None) -> NoReturn:
+    def continue_as_new(self, input: object = None) -> Coroutine[Any, Any, NoReturn]:
         """End this run, and call the function again with `input` and an empty history. Unread signals stay."""
         data = encode(input)
         # After the commit, no corrected code could fix the input.
         for hint in self._run.workflow.input_hints:
             decode_payload(hint, data)
 
-        self._run.continue_as_new(data)
-        await self._run.loop.create_future()
-        raise AssertionError("nothing completes that future")
+        return self._run.continue_as_new(data, place_of(sys._getframe(1)))
 
     async def as_completed(self, awaitables: Iterable[Awaitable[T]]) -> AsyncIterator[T]:
         """Start all `awaitables` in order, and yield their results as they come: `async for result in wf.as_completed(...)`."""

@@ -36,7 +36,8 @@ impl From<Unanswered> for StepError {
     fn from(unanswered: Unanswered) -> Self {
         match unanswered {
             Unanswered::Step(error) => error,
-            Unanswered::Changed(reason) => Self::Permanent(reason),
+            // After giving up, a retry would take another key, and an undo could have its effect twice.
+            Unanswered::Changed(reason) => Self::Transient(reason),
         }
     }
 }

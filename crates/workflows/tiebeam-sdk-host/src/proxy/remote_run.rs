@@ -44,6 +44,11 @@ impl RemoteRun {
 
         let _turn = wf.open_turn();
         let admitted = self.admission.admit(vec![work]).await;
+        if self.connection.has_ended() {
+            admitted.withdraw();
+            return lose_turn(wf).await;
+        }
+
         match self.connection.ask(request, "turn").await {
             Ok(turn) => {
                 admitted.finish();
@@ -85,6 +90,11 @@ impl RemoteRun {
         notices: NoticeSink,
         time_limit: Duration,
     ) -> AttemptReply {
+        // A step that the program never gets is no suspect.
+        if self.connection.has_ended() {
+            return pending().await;
+        }
+
         if let Ok(reply) = self.connection.attempt(request, notices, time_limit).await {
             self.admission.note_answered_step(step);
             return reply;
