@@ -55,7 +55,7 @@ pub(crate) fn source_folders() -> BTreeMap<String, PathBuf> {
     let mut open = vec![repository().join("crates")];
     while let Some(folder) = open.pop() {
         let name = folder.file_name().unwrap().to_str().unwrap();
-        if name.starts_with("tiebeam") {
+        if name.starts_with("tiebeam") && folder.join("Cargo.toml").exists() {
             found.insert(name.replace('-', "_"), folder.join("src"));
         } else if folder.is_dir() {
             open.extend(std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()));

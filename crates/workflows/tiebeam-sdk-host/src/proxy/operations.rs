@@ -56,8 +56,10 @@ impl Context {
                 async move { self.receive(id, &place, &signal, within_ms).await }.boxed()
             }
 
-            Action::Sleep { ms } => async move { value(self.wf.wf().sleep(Duration::from_millis(ms)).await) }.boxed(),
-            Action::SleepUntil { at_ms } => async move { value(self.wf.sleep_until(at_ms, &place).await) }.boxed(),
+            Action::Sleep { ms } => {
+                async move { self.wf.wf().sleep(Duration::from_millis(ms)).await }.map(value).boxed()
+            }
+            Action::SleepUntil { at_ms } => async move { self.wf.sleep_until(at_ms, &place).await }.map(value).boxed(),
             Action::Now {} => async move {
                 value(self.wf.wf().now().await.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis())
             }
@@ -67,7 +69,7 @@ impl Context {
                 async move { self.wf.wf().emit(&event).await.map_or_else(failure, value) }.boxed()
             }
             Action::Answer { name, value: answer } => {
-                async move { value(self.wf.wf().set_query_result(&name, answer.to_string()).await) }.boxed()
+                async move { self.wf.wf().set_query_result(&name, answer.to_string()).await }.map(value).boxed()
             }
             Action::Attribute { name, value: text } => {
                 async move { self.wf.wf().set_attribute(&name, text).await.map_or_else(failure, value) }.boxed()

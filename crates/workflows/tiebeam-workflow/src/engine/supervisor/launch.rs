@@ -155,7 +155,10 @@ impl<R: Replica> InstanceSupervisor<R> {
 
         Box::new(move || {
             let hosts = dispatcher.hosts().map(|scope| scope.group::<CodeHost>(&*name).members());
-            hosts.into_iter().flatten().any(|other| own_host.map_or(!other.is_local(), |own| other.pid() != own))
+            hosts
+                .into_iter()
+                .flatten()
+                .any(|other| own_host.map_or_else(|| !other.is_local(), |own| other.pid() != own))
         })
     }
 
