@@ -5,7 +5,7 @@ use clap::Command;
 /// The subjects with their commands. A command that is missing here is missing in the help, which a test notices.
 const SUBJECTS: [(&str, &[&str]); 9] = [
     ("Getting started", &["new", "dev", "demo", "context", "completions"]),
-    ("Applications", &["apply", "diff", "export", "resource"]),
+    ("Applications", &["apply", "diff", "export", "resource", "test-kit"]),
     ("Topics", &["topic", "group", "queue", "schema", "transaction", "route", "bridge", "pipeline"]),
     ("Workflows", &["workflow", "definition", "binding", "schedule", "dead-letter", "audit"]),
     ("Services and actors", &["deploy", "service", "model", "durable", "actor", "task"]),

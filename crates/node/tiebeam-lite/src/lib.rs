@@ -152,7 +152,7 @@ enum Command {
     #[command(subcommand)]
     Storage(StorageCommand),
     /// Run the engines for the tests of a program in another language. Its SDK starts this.
-    #[command(hide = true)]
+    #[command(after_help = "Example: tiebeam test-kit")]
     TestKit,
     /// List and cancel the background tasks of programs.
     Task(task::TaskArgs),
