@@ -15,6 +15,7 @@ use crate::limits::{HANG_TIMEOUT_MAX, NAMES_MAX};
 /// Tiebeam's own kinds and workflows begin with this.
 const RESERVED_PREFIX: &str = "tiebeam.";
 
+/// Shortest time that a program may ask for in which it answers nothing. Below it, the program is refused.
 const HANG_TIMEOUT_MIN: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Deserialize)]
