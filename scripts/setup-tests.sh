@@ -156,6 +156,11 @@ if command -v kcat >/dev/null || install_packages kcat; then
 else
     say "SKIPPED: whether kcat works with topics, which needs Debian's kcat; the rest runs"
 fi
+if command -v pebble >/dev/null || install_packages pebble; then
+    say "Pebble is there"
+else
+    say "SKIPPED: whether the cluster obtains certificates by ACME, which needs Debian's pebble; the rest runs"
+fi
 if [ -x target/tools/aws/bin/python3 ] || fetch_aws_sdk; then
     say "the SDK of AWS is there"
 else

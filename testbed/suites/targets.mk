@@ -48,7 +48,7 @@ workflow-cases: ## run the recorded executions of AWS Step Functions in the fold
 # Most of them wait much of the time, so JOBS of them run at once, the longest first. Those that measure a time run alone.
 JOBS ?= 3
 INTEGRATIONS := kubernetes-integration map-integration backup-integration alerts-integration mirror-integration docker-integration \
-	kafka-integration services-integration hosting-integration rabbitmq-integration graph-integration small-programs package-integration \
+	kafka-integration services-integration hosting-integration site-integration rabbitmq-integration graph-integration small-programs package-integration \
 	models-integration map-scale new-test python-first-minute schemas-integration actionlint
 TIMED_INTEGRATIONS := bench-models modules-integration rabbitmq-scale
 # Runs the tests of one package. With -p, cargo would compile their dependencies again, with fewer features.
@@ -88,6 +88,10 @@ graph-integration: program test-tools ## test queries against a real graph datab
 	testbed/suites/bridges/setup-graph.sh
 	testbed/suites/bridges/graph_server.py $(call test-package,tiebeam-graph)
 	testbed/suites/bridges/graph-flights.py $(PROGRAM) $(ARGS)
+
+site-integration: program ## host Django and PostgreSQL on confined edges behind HTTPS from Pebble; update, renew and restart under load; needs root
+	testbed/suites/cluster/setup-site.sh
+	testbed/suites/cluster/hosted-site.py --bin $(PROGRAM) $(ARGS)
 
 hosting-integration: program ## deploy JupyterLab, Redis, a private image and a Rust program, update them and restart all nodes under load; ARGS="--parts redis"
 	cargo build --locked -p tiebeam --features durable --example getting_started

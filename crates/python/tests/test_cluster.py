@@ -115,6 +115,18 @@ def test_token_goes_unencrypted_only_to_this_machine_or_with_permission(contexts
         Cluster.find(context="open")
 
 
+def test_token_of_an_instance_goes_unencrypted_only_to_the_node_that_has_set_it(monkeypatch):
+    monkeypatch.setenv("TIEBEAM_NODE", "http://host.docker.internal:4000/")
+    monkeypatch.setenv("TIEBEAM_TOKEN", "tiebeam-instance-17-4-ab")
+    assert authorization(Cluster.find()) == "Bearer tiebeam-instance-17-4-ab"
+    with pytest.raises(ConfigurationError, match="without encryption"):
+        Cluster.find("other.example:1")
+
+    monkeypatch.setenv("TIEBEAM_TOKEN", "tiebeam-user-ab")
+    with pytest.raises(ConfigurationError, match="without encryption"):
+        Cluster.find()
+
+
 @pytest.mark.parametrize(
     ("arguments", "reason"),
     [

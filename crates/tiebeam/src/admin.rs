@@ -104,6 +104,8 @@ pub mod operations {
         ApplyServiceSpec, GetServiceSpec, ReleaseInstances, RestartDeployment,
     };
     #[doc(inline)]
+    pub use tiebeam_admin_client::api::operations::{CancelCommandRun, GetCommandRun, StartCommandRun};
+    #[doc(inline)]
     pub use tiebeam_admin_client::api::operations::{CreateJoinToken, ListJoinTokens, RevokeJoinToken};
     #[doc(inline)]
     pub use tiebeam_admin_client::api::operations::{
@@ -118,6 +120,8 @@ pub mod operations {
     pub use tiebeam_admin_client::api::operations::{FollowEvents, ListEvents, RecordEvent};
     #[doc(inline)]
     pub use tiebeam_admin_client::api::operations::{ForbidFounding, FoundCluster};
+    #[doc(inline)]
+    pub use tiebeam_admin_client::api::operations::{ListCertificates, RenewCertificate};
     #[doc(inline)]
     pub use tiebeam_admin_client::api::operations::{ListWorkflowSignals, SignalWithStartWorkflow, SkipCompensation};
 
@@ -143,6 +147,8 @@ pub mod api {
     pub use tiebeam_admin_client::api::EpochView;
     #[doc(inline)]
     pub use tiebeam_admin_client::api::bridge;
+    #[doc(inline)]
+    pub use tiebeam_admin_client::api::certificate::{CertificateState, CertificateView};
     #[doc(inline)]
     pub use tiebeam_admin_client::api::declared::{
         AppliedResource, ChangeAction, DeclaredResource, Plan, PlanError, PlannedChange, ReferenceView, Relation,

@@ -17,7 +17,8 @@ from harness.paths import ROOT
 from harness.waiting import until
 
 NETWORK = ipaddress.IPv4Network("10.0.0.0/16")
-SERVICE_USER = 65532
+# The user nobody. Programs such as initdb need one that has a name.
+SERVICE_USER = 65534
 COMMAND_TIMEOUT_S = 300
 
 # Runs the command of the real unit as another user than root, as systemd does.

@@ -34,6 +34,17 @@ class Browser:
             return boxes.filter(box => box.scrollWidth > box.clientWidth + 1).map(box => [box.scrollWidth, box.innerText.slice(0, 80)]);""")
         assert not cut, f"{self.driver.current_url} is cut off: {cut}"
 
+    def check_menu(self):
+        """Fails unless the whole menu is in sight on a screen of 1,280 by 800 pixels, of which the browser takes 90."""
+        metrics = {"width": 1280, "height": 710, "deviceScaleFactor": 1, "mobile": False}
+        self.driver.execute_cdp_cmd("Emulation.setDeviceMetricsOverride", metrics)
+        cut = self.driver.execute_script("""
+            const boxes = [...document.querySelectorAll('body > header, header nav, header nav a')];
+            const isCut = box => box.scrollWidth > box.clientWidth + 1 || box.scrollHeight > box.clientHeight + 1;
+            return boxes.filter(isCut).map(box => [box.scrollWidth, box.scrollHeight, box.innerText.slice(0, 20)]);""")
+        self.driver.execute_cdp_cmd("Emulation.clearDeviceMetricsOverride", {})
+        assert not cut, f"the menu is cut off: {cut}"
+
     def expect_refusal(self):
         """Takes the console's entry about an answer that must be an error."""
         errors = [entry["message"] for entry in self.driver.get_log("browser") if entry["level"] == "SEVERE"]

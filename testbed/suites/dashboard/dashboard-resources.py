@@ -167,11 +167,25 @@ def look_at_pages(user: User) -> None:
         "resources": "notify",
         "audit": "/api/bridges",
         "": "core-1",
+        "node?name=core-1": "mailer",
         "application": "4 running",
     }
     for page, text in pages.items():
         user.sees(page, text)
         user.browser.shot(page.split("?")[0] or "cluster")
+
+
+def use_the_menu(user: User) -> None:
+    user.sees("")
+    user.browser.check_menu()
+    assert "MONITORING" in user.browser.text("header nav")
+    user.browser.find("#nodes tbody a").click()
+    user.browser.until("Cores in use")
+    user.browser.click("mailer")
+    user.browser.until("MiB in all instances", "#charts")
+    user.browser.click("60 min")
+    user.browser.until("60 minutes ago", "#charts")
+    user.browser.narrow_shot("deployment")
 
 
 def follow_the_application(user: User) -> None:
@@ -229,6 +243,8 @@ def look_as_a_viewer(user: User, token: str) -> None:
     user.sees("sign-in")
     user.browser.type("input[name=token]", f"{token}\n")
     user.browser.until(f"{MARKUP}, viewer", "header")
+    user.browser.check_menu()
+    user.sees("deployment?name=mailer", "The changes between versions need the role administrator")
     user.sees("deployment?name=mailer&reveal=true", "The logs need the role operator", "The spec needs the role administrator")
     for page in ["route?name=notify&reveal=true", "bindings?reveal=true", f"user?name={QUOTED}", "backups", "application"]:
         user.sees(page)
@@ -289,6 +305,11 @@ def use_deployment_and_model(user: User) -> None:
     user.browser.until("running", "#summary")
     user.does("Roll back", version="1")
     user.browser.until("1", "#summary td:nth-child(4)")
+    changed = {**user.get("/api/deployments/mailer/spec"), "env": {"KEY": f"{SECRET}-2", LONG: ""}, "health": {"interval": "7s"}}
+    user.http.call("POST", "/api/deployments", changed)
+    user.sees("deployment?name=mailer", "The same spec as version 1", '+ env.KEY = "********"', '+ health.interval = "7s"')
+    user.browser.until("running", "#summary")
+    user.browser.shot("deployment-versions")
     user.is_refused("Delete", "is used by bindings/lambda:invoke:mail")
     user.does("Delete", force="on")
     user.misses("/api/deployments/mailer")
@@ -359,6 +380,7 @@ def hold_buttons_across_updates(user: User) -> None:
 
 STEPS = [
     look_at_pages,
+    use_the_menu,
     follow_the_application,
     reveal_secrets,
     use_rights,

@@ -27,6 +27,7 @@ pub struct ContainerSpec {
     pub(crate) port: Option<u16>,
     pub(crate) networks: BTreeSet<String>,
     aliases: BTreeSet<String>,
+    machine_name: Option<String>,
     /// Pairs of a volume's name and its path in the container.
     pub(crate) volumes: BTreeSet<(String, String)>,
     user: Option<String>,
@@ -36,6 +37,7 @@ pub struct ContainerSpec {
     memory_bytes: Option<u64>,
     pids: Option<u32>,
     health: Option<HealthCheck>,
+    ignores_image_health: bool,
     pub(crate) start_timeout: Duration,
     pub(crate) stop_timeout: Duration,
 }
@@ -52,6 +54,7 @@ impl ContainerSpec {
             port: None,
             networks: BTreeSet::new(),
             aliases: BTreeSet::new(),
+            machine_name: None,
             volumes: BTreeSet::new(),
             user: None,
             is_read_only: false,
@@ -60,6 +63,7 @@ impl ContainerSpec {
             memory_bytes: None,
             pids: None,
             health: None,
+            ignores_image_health: false,
             start_timeout: Duration::from_secs(60),
             stop_timeout: STOP_TIMEOUT,
         }
@@ -123,6 +127,11 @@ impl ContainerSpec {
         self
     }
 
+    /// Lets the container reach the engine's machine by this host name.
+    pub fn machine_name(self, name: impl Into<String>) -> Self {
+        Self { machine_name: Some(name.into()), ..self }
+    }
+
     /// Returns whether `network` resolves [aliases](Self::alias). The engine refuses them in its own networks.
     #[must_use]
     pub fn has_aliases(network: &str) -> bool {
@@ -169,6 +178,11 @@ impl ContainerSpec {
     /// Replaces the image's `HEALTHCHECK`.
     pub fn health(self, check: HealthCheck) -> Self {
         Self { health: Some(check), ..self }
+    }
+
+    /// Turns the image's `HEALTHCHECK` off, for a command other than the server that it checks.
+    pub fn without_health_check(self) -> Self {
+        Self { health: None, ignores_image_health: true, ..self }
     }
 
     /// Sets how long the start waits for the first passed health check. The default is 60 s.

@@ -38,6 +38,7 @@ pub struct PortConfig {
     pub(crate) calls_max: usize,
     pub(crate) message_bytes_max: usize,
     pub(crate) stop_timeout: Duration,
+    pub(crate) drain_timeout: Duration,
     pub(crate) hang_timeout: Duration,
     pub(crate) receiver: Option<Receiver>,
     pub(crate) observer: Option<PortObserver>,
@@ -64,6 +65,7 @@ impl PortConfig {
             calls_max: CALLS_MAX,
             message_bytes_max: MESSAGE_BYTES_MAX,
             stop_timeout: Duration::from_secs(4),
+            drain_timeout: Duration::from_secs(1),
             hang_timeout: Duration::from_secs(30),
             receiver: None,
             observer: None,
@@ -202,6 +204,12 @@ impl PortConfig {
         self
     }
 
+    /// Sets how long the pipes of an ended program are read. They stay open if a child of it has left the group. The
+    /// default is 1 s.
+    pub fn drain_timeout(self, drain_timeout: Duration) -> Self {
+        Self { drain_timeout, ..self }
+    }
+
     /// Marks the program's descendants, so that those outside of its process group are killed with it too. No other
     /// process of the machine may have this mark.
     #[doc(hidden)]
@@ -228,6 +236,8 @@ impl PortConfig {
         if !self.inherits_env {
             command.env_clear();
         }
+        // Servers such as PostgreSQL would tell systemd of their own start and stop, as if they were the node.
+        command.env_remove("NOTIFY_SOCKET");
         // Python would otherwise keep replies and log lines in a buffer until the program flushes.
         command.env("PYTHONUNBUFFERED", "1").envs(self.env.iter().cloned()).args(&self.args);
         if let Some(directory) = &self.directory {

@@ -24,9 +24,6 @@ const CHECK_INTERVAL_MIN: Duration = Duration::from_millis(10);
 /// The longest time between two checks for a hung program.
 const CHECK_INTERVAL_MAX: Duration = Duration::from_secs(1);
 
-/// How long the pipes of an ended program are read. They stay open if a child of it has left the group.
-const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
-
 /// How much of a program's last error its exit reason quotes.
 const LAST_ERROR_BYTES_MAX: usize = 256;
 
@@ -184,7 +181,8 @@ impl Driver {
             deliveries.make_room_for_rest();
         }
 
-        let read = timeout(DRAIN_TIMEOUT, join(OptionFuture::from(self.stdout.as_mut()), &mut self.stderr)).await;
+        let both = join(OptionFuture::from(self.stdout.as_mut()), &mut self.stderr);
+        let read = timeout(self.config.drain_timeout, both).await;
         if let Some(stdout) = &self.stdout {
             stdout.abort();
         }

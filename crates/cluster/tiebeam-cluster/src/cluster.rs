@@ -1,5 +1,6 @@
 //! The handle of a node in its cluster.
 
+pub(crate) mod confined;
 mod departures;
 pub(crate) mod events;
 mod exclusions;
@@ -50,6 +51,7 @@ use tokio::sync::{Notify, mpsc, watch};
 use self::events::ReportedMembers;
 use crate::background::Background;
 use crate::config::{Config, EdgeTopology};
+use crate::confinement::Confinement;
 use crate::exclusion::Exclusions;
 use crate::inspect::Inspect;
 use crate::inspect::traces::Traces;
@@ -724,6 +726,7 @@ impl Cluster {
             // Handlers may hold this cluster, which would then never be dropped.
             write_lock(&node.handlers).clear();
             write_lock(&node.frame_handlers).clear();
+            node.confinement.clear();
         })
     }
 }
@@ -750,6 +753,9 @@ impl Node {
         let connects_to_cores_only = me.role == Role::Edge && config.edges == EdgeTopology::CoresOnly;
         let sync_fanout = if connects_to_cores_only { SyncFanout::One } else { SyncFanout::Default };
         let registries = Registries::new(ReplicaId::new(me.node, me.incarnation), sync_fanout);
+        if endpoint.trust() == tiebeam_net::Trust::Confined {
+            registries.restrict();
+        }
         let voters = VotersCell::new(config.voters.clone());
         let quorum = QuorumState::new(&config.quorum);
         let info = LocalNodeInfo::new(&config.program_version, &config.zone);
@@ -767,6 +773,7 @@ impl Node {
             handlers: RwLock::default(),
             client_refusal: RwLock::default(),
             frame_handlers: RwLock::default(),
+            confinement: Confinement::default(),
             sessions: RwLock::default(),
             view: Mutex::new(MembershipView::new(dialler)),
             version: watch::Sender::new(MembershipVersion::default()),

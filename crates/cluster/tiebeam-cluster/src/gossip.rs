@@ -22,6 +22,7 @@ use chitchat::{
     ChitchatConfig, ChitchatHandle, ChitchatId, ChitchatMessage, Deserializable, FailureDetectorConfig, NodeState,
     Serializable,
 };
+use tiebeam_net::Trust;
 use tiebeam_wire::{Incarnation, NodeId, Role};
 use tiebeam_world::lock;
 use tokio::sync::{Mutex, mpsc};
@@ -246,7 +247,9 @@ fn decode_from(node: &Node, sender: PeerIncarnation, frame: &[u8]) -> anyhow::Re
 /// Finds the connected node that has this address.
 fn sender(node: &Node, from: SocketAddr) -> Option<PeerIncarnation> {
     let sessions = node.sessions();
-    let session = sessions.values().find(|session| session.peer.address() == from)?;
+    // A confined edge may claim any address, and its gossip is dropped.
+    let session =
+        sessions.values().find(|session| session.peer.address() == from && session.peer.trust() == Trust::Full)?;
     Some(PeerIncarnation { node: session.peer.node(), incarnation: session.peer.incarnation(), address: from })
 }
 

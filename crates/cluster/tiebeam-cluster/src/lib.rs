@@ -39,6 +39,7 @@ mod advertise;
 mod background;
 mod cluster;
 mod config;
+mod confinement;
 mod context;
 mod departures;
 mod deprecated;
@@ -78,8 +79,12 @@ pub mod singletons;
 pub mod tasks;
 pub mod virtual_actors;
 
+#[doc(hidden)]
+pub use cluster::confined::{CheckedRequestError, ConfinedEdges};
 pub use cluster::{Cluster, MemberEvents, StartError};
 pub use config::{Config, EdgeTopology};
+#[doc(hidden)]
+pub use confinement::AssignedWork;
 #[doc(hidden)]
 pub use exclusion::{Exclusion, Exclusions};
 pub use groups::{Group, Groups};

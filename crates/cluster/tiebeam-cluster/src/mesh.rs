@@ -32,14 +32,15 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use tiebeam_crdt::ReplicaId;
-use tiebeam_net::{Candidate, Peer, Reason, Refusal};
+use tiebeam_net::{Candidate, Peer, Reason, Refusal, Trust};
 use tiebeam_wire::{Incarnation, NodeId, Role};
 use tiebeam_world::lock;
 use tracing::Instrument as _;
 
 use self::dialler::{Dial, Outcome};
 use self::rejection::Rejection;
-use crate::node::Node;
+use crate::node::{KnownMember, Node};
+use crate::seed::lookup;
 
 /// The maximum number of connected administrators. They are not members: they don't replace each other's connections,
 /// and don't gossip. Further ones are refused.
@@ -267,12 +268,18 @@ fn pair_lock(node: &Node, peer: NodeId) -> Arc<PairLock> {
     Arc::clone(lock(&node.pair_locks).entry(peer).or_default())
 }
 
-/// Refuses outdated incarnations, and members beyond the limit.
+/// Refuses outdated incarnations, members beyond the limit, and confined edges that claim the address of a core.
 fn check_admission(node: &Node, candidate: &Candidate) -> Result<(), Rejection> {
     let peer = candidate.identity().node;
     let incarnation = candidate.incarnation();
     if let Some(detail) = superseded_by(node, peer, incarnation) {
         return Err(Rejection::new(Reason::StaleIncarnation, detail));
+    }
+
+    // This node would expect the edge there, and no longer reach the core.
+    if candidate.trust() != Trust::Full && is_address_of_core(node, candidate.address()) {
+        let detail = format!("{} is the address of a core; hint: set listen.advertise", candidate.address());
+        return Err(Rejection::new(Reason::Protocol, detail));
     }
 
     let sessions = node.sessions();
@@ -283,6 +290,16 @@ fn check_admission(node: &Node, candidate: &Candidate) -> Result<(), Rejection> 
         ));
     }
     Ok(())
+}
+
+fn is_address_of_core(node: &Node, address: SocketAddr) -> bool {
+    let voters = node.voters.now();
+    let is_voter_there = |(at, expected): (SocketAddr, Option<NodeId>)| {
+        at == address && expected.is_some_and(|expected| voters.nodes.contains(&expected))
+    };
+    let is_core_there = |known: &KnownMember| known.member.role == Role::Core && known.member.address == address;
+
+    lookup::addresses(&node.config).any(is_voter_there) || node.view().known.values().any(is_core_there)
 }
 
 /// Refuses a second connection to the same incarnation while the first one is in use.

@@ -25,6 +25,7 @@ use tokio::sync::{Notify, mpsc, watch};
 use crate::background::Background;
 use crate::cluster::events::LiveMember;
 use crate::config::{Config, EdgeTopology};
+use crate::confinement::Confinement;
 use crate::exclusion::{Exclusion, Exclusions};
 use crate::first_epochs::FirstEpochs;
 use crate::inspect::traces::Traces;
@@ -103,6 +104,8 @@ pub(crate) struct Node {
     pub(crate) client_refusal: RwLock<Option<&'static str>>,
     /// The handlers of other nodes' frames, for services that this crate doesn't implement itself.
     pub(crate) frame_handlers: RwLock<BTreeMap<Service, FrameHandler>>,
+    /// The rules for confined edges, whose requests never reach `handlers` unchecked.
+    pub(crate) confinement: Confinement,
 
     /// The connection to each connected member. Held for reading while a frame is queued, so that nothing is queued on
     /// a session after its removal.
@@ -310,6 +313,7 @@ impl Node {
             return false;
         }
 
+        let is_confined = lock(&self.confinement.edges).contains(&member.node);
         let mut view = self.view();
         let address = member.address;
         let node = member.node;
@@ -333,7 +337,9 @@ impl Node {
         let is_new = latest.is_none_or(|latest| latest < member.incarnation);
         let on_demand = self.connects_on_demand(member.role);
         view.known.insert(node, KnownMember { member, last_heard: now });
-        if !on_demand {
+        if !on_demand && is_confined {
+            view.dialler.add_unless_taken(now, address, node);
+        } else if !on_demand {
             view.dialler.add(now, address, Some(node));
         }
 

@@ -120,7 +120,7 @@ fn report_to_edges(node: &Node, reach: &VotersReached, sent: &mut BTreeMap<NodeI
         }
 
         // If this fails the connection is ending, and its end triggers another round.
-        if node.multicast(std::iter::once(session.replica), from, &frame) > 0 {
+        if node.send_voters_reached(session.replica, &frame) {
             sent.insert(edge, SentReport { session_serial: session.serial, voters: reach.clone() });
         }
     }

@@ -11,6 +11,8 @@
 //! A node without a connection is visible as well if cores reach it ([`reach`](crate::reach)). Cores forward its
 //! entries and its messages ([`forwarding`]).
 
+mod confined;
+mod exchange;
 pub(crate) mod forwarding;
 mod invalid_multicast;
 
@@ -20,6 +22,7 @@ use bytes::Bytes;
 use tiebeam_actor::Pid;
 use tiebeam_crdt::ReplicaId;
 use tiebeam_crdt::replicator::{Config, Event};
+use tiebeam_net::Trust;
 use tiebeam_registry::context::NodeContext as _;
 use tiebeam_registry::groups::{self, GroupsSchema};
 use tiebeam_registry::multicast::{MULTICAST_VERSION, Multicast};
@@ -33,6 +36,7 @@ use tiebeam_registry::tasks::TaskHost;
 use tiebeam_services::{LocalInstances, ServiceCallMetrics, ServicesSchema};
 use tiebeam_wire::{Incarnation, NodeId, Role, codec, message};
 
+use self::exchange::Exchange;
 use self::forwarding::Forwarding;
 use self::invalid_multicast::InvalidMulticast;
 use crate::lanes::{FIRST_MESSAGE_LANE, MESSAGE_LANES};
@@ -98,12 +102,22 @@ impl Registries {
 
     /// Applies an event to all registries.
     fn handle_event(&self, node: &Node, event: &Event) {
-        (groups::OPERATIONS.handle)(node, event.clone());
-        (names::OPERATIONS.handle)(node, event.clone());
-        (presence::OPERATIONS.handle)(node, event.clone());
-        (tiebeam_services::OPERATIONS.handle)(node, event.clone());
-        self.node_info.handle(node, event.clone());
-        self.reach.handle(node, event.clone());
+        let (for_actors, for_nodes) = match *event {
+            Event::Up(peer) => {
+                let connected = node.sessions().get(&peer.node).map(|session| session.peer.clone());
+                let exchange = connected
+                    .map_or(Exchange::All, |peer| Exchange::between(node.me.role, node.endpoint.trust(), &peer));
+                (exchange.up_for_actors(peer), exchange.up_for_nodes(peer))
+            }
+            _ => (event.clone(), event.clone()),
+        };
+
+        (groups::OPERATIONS.handle)(node, for_actors.clone());
+        (names::OPERATIONS.handle)(node, for_actors);
+        (presence::OPERATIONS.handle)(node, for_nodes.clone());
+        (tiebeam_services::OPERATIONS.handle)(node, for_nodes.clone());
+        self.node_info.handle(node, for_nodes.clone());
+        self.reach.handle(node, for_nodes);
     }
 
     /// Changes how the registries see a node. This happens before the first frame of a new connection is handled,
@@ -281,10 +295,22 @@ impl Node {
     pub(crate) fn send_to_registry(&self, to: ReplicaId, lane: u8, frame: Bytes) -> bool {
         let sessions = self.sessions();
         let is_for = |session: &&Arc<Session>| {
-            session.peer.incarnation() == to.incarnation && (lane != ReachSchema::LANE || session.supports_reach)
+            let may_read = session.peer.trust() == Trust::Full || is_readable_when_confined(lane);
+            let understands = lane != ReachSchema::LANE || session.supports_reach;
+            session.peer.incarnation() == to.incarnation && may_read && understands
         };
         let session = sessions.get(&to.node).filter(is_for);
         session.is_some_and(|session| session.registry_lanes[usize::from(lane)].send(frame).is_ok())
+    }
+
+    /// Queues a report about the voters for an edge, confined or not. Returns whether it was queued.
+    pub(crate) fn send_voters_reached(&self, to: ReplicaId, report: &Multicast) -> bool {
+        let frame = Bytes::from(codec::encode(MULTICAST_VERSION, report));
+        let lane = usize::from(lane_of(self.own_pid()));
+
+        let sessions = self.sessions();
+        let session = sessions.get(&to.node).filter(|session| session.peer.incarnation() == to.incarnation);
+        session.is_some_and(|session| session.registry_lanes[lane].send(frame).is_ok())
     }
 
     /// Encodes a message once and queues it for several nodes. Returns for how many it was queued.
@@ -310,6 +336,11 @@ impl Node {
 fn lane_of(sender: Pid) -> u8 {
     let lanes = u64::from(MESSAGE_LANES);
     FIRST_MESSAGE_LANE + u8::try_from(sender.serial % lanes).expect("a remainder is below its divisor")
+}
+
+/// Returns whether a confined edge gets the frames of `lane`.
+const fn is_readable_when_confined(lane: u8) -> bool {
+    matches!(lane, ServicesSchema::LANE | NodeInfoSchema::LANE | ReachSchema::LANE)
 }
 
 #[cfg(test)]

@@ -56,6 +56,10 @@ async fn exchange(
     }
 
     let peer = on_demand::connect(node, to).await?;
+    if !peer.trust().may_receive(service) {
+        return Err(RequestError::Forbidden { node: to, service });
+    }
+
     let (sent_as, body) = traced::request(&peer, service, body);
     peer.request_with(sent_as, body, patience).await.map_err(|error| RequestError::from_net(error, to, service))
 }

@@ -35,6 +35,7 @@ mod message;
 mod peers;
 mod push;
 mod repair;
+mod restricted;
 #[doc(hidden)]
 pub mod stored;
 
@@ -145,6 +146,8 @@ pub struct Replicator<K, V> {
     last_digest_peer: Option<ReplicaId>,
     requests: BTreeMap<ShardId, ShardRequest>,
     expelled: bool,
+    /// Whether its peers accept only its own parts; see [`restricted`].
+    is_restricted: bool,
     random: u64,
     outputs: VecDeque<Output<K, V>>,
     stats: Stats,
@@ -180,6 +183,7 @@ where
             last_digest_peer: None,
             requests: BTreeMap::new(),
             expelled: false,
+            is_restricted: false,
             random: seed,
             outputs: VecDeque::new(),
             stats: Stats::default(),
@@ -193,17 +197,16 @@ where
     /// [`EventError`]. Only [`EventError::OutputsFull`] is worth a retry. Refused messages are counted, and their
     /// content will arrive again.
     pub fn handle(&mut self, now: Instant, event: Event) -> Result<(), EventError> {
-        let waiting = self.outputs.len();
-        let outputs_max = self.config.outputs_max;
-        if waiting >= outputs_max {
-            return Err(EventError::OutputsFull { waiting, outputs_max });
-        }
-        if self.expelled {
-            return Err(EventError::Expelled);
-        }
+        self.check_ready()?;
 
         match event {
-            Event::Up(replica) => self.up(replica),
+            Event::Up(replica) => {
+                self.up(replica)?;
+                if self.is_restricted {
+                    self.send_own_parts((0..self.config.shards).map(ShardId).collect());
+                }
+                Ok(())
+            }
             Event::Down(replica) => {
                 self.down(replica);
                 Ok(())
@@ -349,7 +352,20 @@ where
         Ok(delta)
     }
 
-    fn receive(&mut self, now: Instant, from: ReplicaId, bytes: &[u8]) -> Result<(), EventError> {
+    fn check_ready(&self) -> Result<(), EventError> {
+        let waiting = self.outputs.len();
+        let outputs_max = self.config.outputs_max;
+        if waiting >= outputs_max {
+            return Err(EventError::OutputsFull { waiting, outputs_max });
+        }
+        if self.expelled {
+            return Err(EventError::Expelled);
+        }
+        Ok(())
+    }
+
+    /// Decodes the message of a peer, and checks that its shards exist.
+    fn decode(&mut self, from: ReplicaId, bytes: &[u8]) -> Result<Message<K, V>, EventError> {
         if !self.peers.contains_key(&from) {
             if self.is_forgotten(from) {
                 self.send_forgotten(from);
@@ -365,8 +381,11 @@ where
         if found > shards || matches!(message, Message::Digest(_)) && found != shards {
             return Err(EventError::ShardCount { from, found, shards });
         }
+        Ok(message)
+    }
 
-        match message {
+    fn receive(&mut self, now: Instant, from: ReplicaId, bytes: &[u8]) -> Result<(), EventError> {
+        match self.decode(from, bytes)? {
             Message::Deltas(deltas) => self.on_deltas(now, from, &deltas),
             Message::Forward(deltas) => self.on_forward(now, from, deltas),
             Message::Digest(digests) => self.on_digest(now, from, &digests),

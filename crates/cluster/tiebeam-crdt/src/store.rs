@@ -116,6 +116,20 @@ impl<K: Ord + Clone, V: Value> DotStore<K, V> {
         delta
     }
 
+    /// Returns the values that `replica` has written, with all its dots. Merging that also removes what it has removed.
+    pub(crate) fn part_of(&self, replica: ReplicaId) -> Self {
+        let mut part = Self::default();
+        let last = Dot::new(replica, self.context.last(replica));
+        if last.counter > 0 {
+            part.context.insert_up_to(last);
+        }
+
+        for (dot, (key, value)) in self.dots.range(Dot::new(replica, 0)..=last) {
+            part.insert(*dot, key.clone(), value.clone());
+        }
+        part
+    }
+
     /// Returns the delta with which `replica` writes `value` under `key` and replaces the writes in `superseded`.
     pub(crate) fn write_delta(
         &self,

@@ -21,6 +21,7 @@ use crate::certificate::{LeafCertificate, Validity};
 use crate::identity::{Identity, IdentityError};
 use crate::input;
 use crate::pem::{self, PemError};
+use crate::trust::Trust;
 
 /// How long an authority is valid.
 pub const AUTHORITY_DAYS: u32 = 3650;
@@ -182,7 +183,19 @@ impl Authority {
     /// # Errors
     /// As [`Authority::issue`]; also if a certificate can't express these times.
     pub fn issue_valid(&self, identity: Identity, validity: Validity) -> Result<Issued, AuthorityError> {
-        let params = self.params(&identity, validity)?;
+        self.issue_with(identity, Trust::Full, validity)
+    }
+
+    /// Issues a certificate like [`Authority::issue`], for an edge that the cluster confines to its own work.
+    ///
+    /// # Errors
+    /// As [`Authority::issue`]; also if the identity is not that of an edge.
+    pub fn issue_confined(&self, identity: Identity) -> Result<Issued, AuthorityError> {
+        self.issue_with(identity, Trust::Confined, valid_for(DAY * CERTIFICATE_DAYS))
+    }
+
+    fn issue_with(&self, identity: Identity, trust: Trust, validity: Validity) -> Result<Issued, AuthorityError> {
+        let params = self.params(&identity, trust, validity)?;
         let key = generate_key()?;
         let certificate = params.signed_by(&key, &self.issuer)?.pem();
         Ok(Issued { identity, certificate, key: key.serialize_pem() })
@@ -194,7 +207,21 @@ impl Authority {
     /// # Errors
     /// As [`Authority::issue_valid`]; also if the request isn't signed by its own key.
     pub fn sign(&self, identity: Identity, request: &[u8], validity: Validity) -> Result<String, AuthorityError> {
-        let params = self.params(&identity, validity)?;
+        self.sign_with(identity, Trust::Full, request, validity)
+    }
+
+    /// Signs like [`Authority::sign`], and writes `trust` into the certificate.
+    ///
+    /// # Errors
+    /// As [`Authority::sign`]; also if another role than edge is to be confined.
+    pub fn sign_with(
+        &self,
+        identity: Identity,
+        trust: Trust,
+        request: &[u8],
+        validity: Validity,
+    ) -> Result<String, AuthorityError> {
+        let params = self.params(&identity, trust, validity)?;
         Ok(params.signed_by(&public_key(request)?, &self.issuer)?.pem())
     }
 
@@ -228,9 +255,14 @@ impl Authority {
         Sha256::digest(self.der()).into()
     }
 
-    fn params(&self, identity: &Identity, validity: Validity) -> Result<CertificateParams, AuthorityError> {
+    fn params(
+        &self,
+        identity: &Identity,
+        trust: Trust,
+        validity: Validity,
+    ) -> Result<CertificateParams, AuthorityError> {
         self.check(identity)?;
-        node_params(identity, fresh_serial()?, validity)
+        node_params(identity, trust, fresh_serial()?, validity)
     }
 
     /// Returns the authority's own certificate in PEM, which every node must trust.
@@ -277,7 +309,7 @@ pub(crate) fn issue_hosted(
     let mut issuer = CertificateParams::new(Vec::new())?;
     issuer.distinguished_name = distinguished_name(&host.identity.name);
     let issuer = Issuer::new(issuer, key_pair(host_key)?);
-    let params = node_params(&identity, SerialNumber::from_slice(&host.serial.0), host.validity)?;
+    let params = node_params(&identity, host.trust, SerialNumber::from_slice(&host.serial.0), host.validity)?;
     let key = generate_key()?;
     let certificate = params.signed_by(&key, &issuer)?.pem();
     Ok(Issued { identity, certificate, key: key.serialize_pem() })
@@ -285,10 +317,11 @@ pub(crate) fn issue_hosted(
 
 fn node_params(
     identity: &Identity,
+    trust: Trust,
     serial: SerialNumber,
     validity: Validity,
 ) -> Result<CertificateParams, AuthorityError> {
-    let mut params = CertificateParams::new(vec![identity.dns_name()])?;
+    let mut params = CertificateParams::new(vec![trust.dns_name(identity)?])?;
     params.distinguished_name = distinguished_name(&identity.name);
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
     // A node uses the same certificate as client and as server.

@@ -9,6 +9,7 @@ use tiebeam_wire::Instant;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
 use crate::identity::{Identity, IdentityError};
+use crate::trust::Trust;
 
 /// The maximum size of a serial number in bytes (RFC 5280, section 4.1.2.2).
 const SERIAL_BYTES_MAX: usize = 20;
@@ -149,6 +150,7 @@ impl ChainCertificate {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct LeafCertificate {
     pub(crate) identity: Identity,
+    pub(crate) trust: Trust,
     pub(crate) serial: Serial,
     pub(crate) validity: Validity,
 }
@@ -156,10 +158,10 @@ pub(crate) struct LeafCertificate {
 impl LeafCertificate {
     /// Parses a certificate in DER. Doesn't check who signed it.
     pub(crate) fn parse(der: &[u8]) -> Result<Self, IdentityError> {
-        let identity = Identity::from_certificate(der)?;
+        let (identity, trust) = Identity::with_trust_from_certificate(der)?;
         let (_, certificate) = X509Certificate::from_der(der).map_err(|_| IdentityError::Certificate)?;
         let validity = Validity::of(&certificate);
-        Ok(Self { identity, serial: Serial::new(certificate.raw_serial()), validity })
+        Ok(Self { identity, trust, serial: Serial::new(certificate.raw_serial()), validity })
     }
 }
 

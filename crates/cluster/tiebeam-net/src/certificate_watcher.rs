@@ -45,6 +45,8 @@ const EARLY_END_MAX: Duration = Duration::from_secs(300);
 pub(crate) enum InvalidRenewal {
     #[error("message has {size} bytes, more than {}", MESSAGE_BYTES_MAX)]
     TooLarge { size: usize },
+    #[error("only one of the peer's two certificates is confined")]
+    OtherTrust,
     #[error("renewal is truncated")]
     Truncated,
     #[error("message has unknown kind {kind}")]
@@ -182,6 +184,9 @@ impl CertificateWatcher {
         let new = decode_renewal(message, authorities, &self.binding, other)?;
         if new.identity != leaf.identity {
             return Err(InvalidRenewal::OtherIdentity { peer: Box::new(leaf.identity), named: Box::new(new.identity) });
+        }
+        if new.trust != leaf.trust {
+            return Err(InvalidRenewal::OtherTrust);
         }
 
         tracing::info!(peer = %new.identity, serial = %new.serial, "peer has a new certificate");

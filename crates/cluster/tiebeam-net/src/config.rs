@@ -80,6 +80,12 @@ pub struct Credentials {
     pub(crate) leaf: LeafCertificate,
 }
 
+/// Returns how far the cluster trusts the bearer of `credentials`.
+#[must_use]
+pub const fn trust_of(credentials: &Credentials) -> crate::Trust {
+    credentials.trust()
+}
+
 impl Credentials {
     /// Reads three PEM files.
     ///
@@ -162,6 +168,11 @@ impl Credentials {
         let mut issued = ca::issue_hosted(identity, &self.leaf, &self.key)?;
         issued.certificate += &pem::encode(&self.chain());
         Ok(issued)
+    }
+
+    /// Returns how far the cluster trusts the bearer of the certificate.
+    pub(crate) const fn trust(&self) -> crate::Trust {
+        self.leaf.trust
     }
 
     /// Returns the trusted authorities in PEM.

@@ -48,6 +48,9 @@ pub enum BindError {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum RotateError {
+    /// The new certificate would confine the node, or end its confinement.
+    #[error("only one of the two certificates is confined; hint: restart the node to use the new one")]
+    Trust,
     /// The new certificate has another identity, which a running node can't change.
     #[error("new certificate is for {new}, this node is {node}")]
     Identity {
@@ -154,6 +157,9 @@ impl Endpoint {
             let new = Box::new(credentials.identity().clone());
             let node = Box::new(local.identity.clone());
             return Err(RotateError::Identity { new, node });
+        }
+        if credentials.trust() != self.trust() {
+            return Err(RotateError::Trust);
         }
         if !credentials.validity().contains(tiebeam_world::wall_clock_ms()) {
             return Err(RotateError::Expired { serial: credentials.serial().clone() });
@@ -341,6 +347,12 @@ impl Endpoint {
     #[must_use]
     pub fn identity(&self) -> &Identity {
         &self.local.identity
+    }
+
+    /// Returns how far the cluster trusts this node.
+    #[must_use]
+    pub fn trust(&self) -> crate::Trust {
+        self.local.config.credentials.trust()
     }
 
     /// Returns the address that peers dial.

@@ -155,6 +155,12 @@ impl Candidate {
         &self.handshake.leaf.identity
     }
 
+    /// Returns how far the cluster trusts the peer.
+    #[must_use]
+    pub const fn trust(&self) -> crate::Trust {
+        self.handshake.leaf.trust
+    }
+
     /// Returns the peer's incarnation.
     #[must_use]
     pub const fn incarnation(&self) -> Incarnation {

@@ -6,6 +6,7 @@
 //! - The role is edge, and id and name follow from the host's id. So a host can't act as any other node.
 //! - Serial number and validity are those of the host's certificate. So both expire and are revoked together.
 //! - A hosted node can't be a host.
+//! - Nor can a confined edge.
 
 use rustls::crypto::WebPkiSupportedAlgorithms;
 use rustls::{CertificateError, Error};
@@ -15,6 +16,7 @@ use x509_parser::prelude::{FromDer as _, X509Certificate};
 
 use crate::certificate::LeafCertificate;
 use crate::identity::Identity;
+use crate::trust::Trust;
 
 /// The most nodes that one node hosts at a time. Each has a slot, from 1. A further instance fails.
 pub const SLOTS_MAX: u64 = 99;
@@ -59,7 +61,7 @@ pub(crate) fn authority_chain<'a>(
     let host = LeafCertificate::parse(issuer).map_err(|_| CertificateError::UnknownIssuer)?;
     let identity = identity(&host.identity, slot_of(leaf.identity.node)).ok_or(CertificateError::UnknownIssuer)?;
     let entitled = LeafCertificate { identity, ..host };
-    if leaf != entitled || !is_signed_by(certificate, issuer, algorithms) {
+    if entitled.trust != Trust::Full || leaf != entitled || !is_signed_by(certificate, issuer, algorithms) {
         return Err(CertificateError::UnknownIssuer.into());
     }
     Ok((issuer, rest))

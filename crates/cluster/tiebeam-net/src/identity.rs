@@ -6,6 +6,7 @@ use x509_parser::extensions::GeneralName;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
 use crate::service::Service;
+use crate::trust::Trust;
 
 /// The maximum size of the name of a node or cluster in bytes. Gossip repeats names in every digest.
 pub const NAME_BYTES_MAX: usize = 16;
@@ -49,6 +50,9 @@ pub enum IdentityError {
     /// The bytes are not a certificate.
     #[error("certificate can't be parsed")]
     Certificate,
+    /// A core or an administrator was to be confined.
+    #[error("only an edge can be confined, and the role is {0}")]
+    ConfinedRole(Role),
 }
 
 impl Identity {
@@ -109,6 +113,10 @@ impl Identity {
     /// # Errors
     /// [`IdentityError`] if the certificate doesn't name exactly one node.
     pub fn from_certificate(der: &[u8]) -> Result<Self, IdentityError> {
+        Ok(Self::with_trust_from_certificate(der)?.0)
+    }
+
+    pub(crate) fn with_trust_from_certificate(der: &[u8]) -> Result<(Self, Trust), IdentityError> {
         let (rest, certificate) = X509Certificate::from_der(der).map_err(|_| IdentityError::Certificate)?;
         if !rest.is_empty() {
             return Err(IdentityError::Certificate);
@@ -116,7 +124,7 @@ impl Identity {
         let extension = certificate.subject_alternative_name().map_err(|_| IdentityError::Certificate)?;
         let names = extension.map_or(&[][..], |e| &e.value.general_names[..]);
         match names {
-            [GeneralName::DNSName(name)] => Self::parse(name),
+            [GeneralName::DNSName(name)] => Trust::parse(name),
             [other] => Err(IdentityError::Form(other.to_string())),
             names => Err(IdentityError::Names(names.len())),
         }

@@ -58,10 +58,13 @@ pub mod testkit;
 mod tier;
 mod tls;
 mod transport;
+mod trust;
 mod version;
 
 pub use admin_connector::{AdminConnector, AdminConnectorError};
 pub use certificate::{CertificateRole, ChainCertificate, ParseSerialError, Serial, Validity};
+#[doc(hidden)]
+pub use config::trust_of;
 pub use config::{
     AUTHORITIES_MAX, COOKIE_BYTES_MIN, Config, Cookie, CookieTooShort, Credentials, CredentialsError, INTERMEDIATES_MAX,
 };
@@ -84,6 +87,9 @@ pub use refusal::{Reason, Refusal, Side};
 pub use removal_notice::RemovalNotice;
 pub use server_certificate::{ServerCertificate, ServerCertificateError};
 pub use service::Service;
+#[doc(hidden)]
+pub use service::declared_services;
 pub use tier::Tier;
 pub use tls::crypto_provider;
+pub use trust::Trust;
 pub use version::{AgreedProtocol, Features};

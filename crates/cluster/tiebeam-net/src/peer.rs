@@ -36,7 +36,7 @@ use crate::quic::Connection;
 use crate::refusal::{Reason, Refusal};
 use crate::transport::{RAFT_STREAMS_MAX, REQUEST_STREAMS_MAX};
 use crate::version::AgreedProtocol;
-use crate::{Config, Identity, Serial, Service};
+use crate::{Config, Identity, Serial, Service, Trust};
 
 /// The maximum size in bytes of one peer's requests that wait for their handlers. Further streams are read later, and
 /// flow control stops the peer.
@@ -71,6 +71,7 @@ pub struct Peer {
 struct Inner {
     connection: Connection,
     identity: Identity,
+    trust: Trust,
     hello: Hello,
     first_epoch: Option<u64>,
     end: ConnectionEnd,
@@ -111,11 +112,13 @@ impl Peer {
     ) -> Self {
         let certificate = Arc::clone(&certificate_watcher.peer);
         let identity = lock(&certificate).identity.clone();
+        let trust = lock(&certificate).trust;
 
         Self {
             inner: Arc::new(Inner {
                 connection,
                 identity,
+                trust,
                 hello,
                 first_epoch,
                 end: certificate_watcher.end,
@@ -180,7 +183,8 @@ impl Peer {
         assert!(lane.index < LANES, "lane {} of {LANES}", lane.index);
         let connection = &self.inner.connection;
         let ended = Arc::clone(&self.inner.ended);
-        LaneSender::new(connection.link(), connection.lane(lane, self.inner.lane_bytes_max), ended)
+        let sender = LaneSender::new(connection.link(), connection.lane(lane, self.inner.lane_bytes_max), ended);
+        if self.inner.trust.may_receive(lane.service) { sender } else { sender.closed() }
     }
 
     /// Closes the connection and sends the reason to the peer.
@@ -215,6 +219,18 @@ impl Peer {
     #[must_use]
     pub fn identity(&self) -> &Identity {
         &self.inner.identity
+    }
+
+    /// Returns how far the cluster trusts the peer.
+    #[must_use]
+    pub fn trust(&self) -> Trust {
+        self.inner.trust
+    }
+
+    /// Returns whether the peer's role and trust let it use `service`.
+    #[must_use]
+    pub fn may_use(&self, service: Service) -> bool {
+        self.inner.may_use(service)
     }
 
     /// Returns the peer's node id.
@@ -330,6 +346,10 @@ impl Peer {
 }
 
 impl Inner {
+    fn may_use(&self, service: Service) -> bool {
+        self.identity.may_use(service) && self.trust.may_use(service)
+    }
+
     fn refusal_for(&self, error: &ConnectionError) -> Refusal {
         let ended = self.ended.get().filter(|_| *error == ConnectionError::LocallyClosed).cloned();
         ended.unwrap_or_else(|| Refusal::from_quic(error)).with_peer(Some(&self.identity))

@@ -74,6 +74,8 @@ impl Service {
     pub const MODELS: Self = Self(37);
     /// Requests for the problems that a node finds.
     pub const PROBLEMS: Self = Self(38);
+    /// Requests of confined edges for the files of their instances.
+    pub const FILES: Self = Self(45);
     /// The first number that applications may use for their own services.
     pub const APPLICATION: Self = Self(1024);
 
@@ -83,7 +85,7 @@ impl Service {
     /// |---|---|---|---|
     /// | gossip, actor, share, rpc, certificate, lease, relay, layout, gateway, orchestrator, agent | yes | yes | no |
     /// | metrics, alerts, logs, tasks | yes | yes | no |
-    /// | events, caches, problems | yes | yes | no |
+    /// | events, caches, problems, files | yes | yes | no |
     /// | router, bridges, models | yes | yes | no |
     /// | raft, recovery | yes | no | no |
     /// | inspect | yes | no | yes |
@@ -98,7 +100,7 @@ impl Service {
             Self::PASS => matches!(role, Role::Admin),
             Self::LAYOUT | Self::GATEWAY | Self::ORCHESTRATOR | Self::AGENT => matches!(role, Role::Core | Role::Edge),
             Self::METRICS | Self::ALERTS | Self::LOGS | Self::TASKS => matches!(role, Role::Core | Role::Edge),
-            Self::EVENTS | Self::CACHES | Self::PROBLEMS => matches!(role, Role::Core | Role::Edge),
+            Self::EVENTS | Self::CACHES | Self::PROBLEMS | Self::FILES => matches!(role, Role::Core | Role::Edge),
             Self::ROUTER | Self::BRIDGES | Self::MODELS => matches!(role, Role::Core | Role::Edge),
             Self::GOSSIP | Self::ACTOR | Self::SHARE | Self::RPC | Self::CERTIFICATE | Self::LEASE | Self::RELAY => {
                 matches!(role, Role::Core | Role::Edge)
@@ -108,6 +110,52 @@ impl Service {
             }
             Self(number) => number >= Self::APPLICATION.0,
         }
+    }
+
+    /// Returns whether a [confined](crate::Trust::Confined) edge may open streams of this service. A service that isn't
+    /// listed is closed. A listed one has a handler of its own for such edges, which allows only this:
+    ///
+    /// | Service | A confined edge may |
+    /// |---|---|
+    /// | gossip | report its own links |
+    /// | group | read the keys that describe its work |
+    /// | admin | ask for the time, the version and the cores, and pass on HTTP requests, which gain no right by that |
+    /// | share | register itself and its assigned instances, and read nodes and services |
+    /// | certificate | renew its certificate |
+    /// | lease | hold the leases of its assigned instances |
+    /// | orchestrator | report on its assigned instances, and wake a deployment |
+    /// | files | read the files of its assigned instances |
+    /// | gateway | call the instances that the ingress offers to everybody |
+    /// | relay, request, answer, traced | carry the above |
+    #[must_use]
+    pub const fn admits_confined(self) -> bool {
+        matches!(
+            self,
+            Self::GOSSIP
+                | Self::GROUP
+                | Self::ADMIN
+                | Self::SHARE
+                | Self::CERTIFICATE
+                | Self::LEASE
+                | Self::ORCHESTRATOR
+                | Self::FILES
+                | Self::GATEWAY
+                | Self::RELAY
+                | Self::REQUEST
+                | Self::ANSWER
+                | Self::TRACED
+        )
+    }
+
+    /// Returns whether other nodes send requests or frames of this service to a confined edge. Those that aren't listed
+    /// may carry data that isn't the edge's, or rely on its answer.
+    #[must_use]
+    pub const fn reaches_confined(self) -> bool {
+        let asks_about_itself =
+            matches!(self, Self::ADMIN | Self::AGENT | Self::INSPECT | Self::LOGS | Self::METRICS | Self::PROBLEMS);
+        let informs = matches!(self, Self::GOSSIP | Self::SHARE | Self::LEASE | Self::RECOVERY);
+        let carries = matches!(self, Self::GATEWAY | Self::RELAY | Self::REQUEST | Self::ANSWER | Self::TRACED);
+        asks_about_itself || informs || carries
     }
 
     const fn name(self) -> Option<&'static str> {
@@ -144,6 +192,7 @@ impl Service {
             Self::ALERTS => Some("alerts"),
             Self::LOGS => Some("logs"),
             Self::TASKS => Some("tasks"),
+            Self::FILES => Some("files"),
             _ => None,
         }
     }
@@ -162,6 +211,13 @@ impl fmt::Debug for Service {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Display::fmt(self, f)
     }
+}
+
+/// Returns all services of Tiebeam itself.
+pub fn declared_services() -> impl Iterator<Item = Service> {
+    let is_declared =
+        |service: &Service| [Role::Core, Role::Edge, Role::Admin].iter().any(|role| service.admits(*role));
+    (0..Service::APPLICATION.0).map(Service).filter(is_declared)
 }
 
 #[cfg(test)]

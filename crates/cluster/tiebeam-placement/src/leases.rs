@@ -1,6 +1,7 @@
 //! Leases that a majority of the [`Voters`] grants without writing to disk.
 
 mod acceptor;
+mod confined;
 mod fence;
 mod holder;
 
@@ -27,6 +28,7 @@ use tiebeam_world::{TaskGuard, lock};
 use tokio::sync::{Notify, watch};
 
 use self::acceptor::Acceptor;
+pub use self::confined::{ConfinedLeaseError, answer_confined};
 pub use self::fence::Fence;
 use self::holder::{Holder, LeaseTimes, Output, WANTED_LEASES_MAX};
 use self::message::{Decision, LeaseId, Refusal, Request, Response, VERSION};

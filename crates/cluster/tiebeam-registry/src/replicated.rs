@@ -434,6 +434,46 @@ impl<S: RegistrySchema> ReplicatedRegistry<S> {
         }
     }
 
+    /// Returns the keys of the stored entries that `is_selected` accepts, visible or not.
+    pub fn stored_keys(&self, is_selected: &dyn Fn(&S::Key) -> bool) -> Vec<S::Key> {
+        let state = lock(&self.state);
+        state.shards().flat_map(LwwMap::iter).map(|(key, _)| key).filter(|key| is_selected(key)).cloned().collect()
+    }
+
+    /// Removes an entry of another node, here and eventually everywhere.
+    pub fn remove_foreign(&self, node: &S::Node, key: &S::Key) {
+        let (now, wall_ms) = clocks();
+        self.apply_and_wake(node, |state| {
+            let shard = state.shard_of(key);
+            // Only an expelled replica refuses a removal, and no node listens to it.
+            let _ = state.replicator.update(now, shard, |map, _| Ok(map.remove(key)));
+            state.process_outputs(now, wall_ms);
+        });
+    }
+
+    /// Makes this node send only its own entries, as a confined edge must.
+    pub fn restrict(&self) {
+        lock(&self.state).replicator.restrict();
+    }
+
+    /// Handles a frame of a confined edge, which may write only the entries that it owns and that `permits` allows.
+    pub fn receive_confined(&self, node: &S::Node, from: ReplicaId, bytes: &[u8], permits: &dyn Fn(&S::Key) -> bool) {
+        let may_write = |key: &S::Key, entry: &Timestamped<S::Value>| {
+            let owner = S::owner(key, &entry.value);
+            ReplicaId::new(owner.node, owner.incarnation) == from && permits(key)
+        };
+
+        let (now, wall_ms) = clocks();
+        let (received, _losses) = self.apply_and_wake(node, |state| {
+            let received = state.replicator.receive_restricted(now, from, bytes, &may_write);
+            state.process_outputs(now, wall_ms);
+            received
+        });
+        if let Err(error) = received {
+            tracing::debug!(kind = S::NAME, %error, "frame of a confined edge refused");
+        }
+    }
+
     /// Replaces or removes this node's entry with a key, as `change` decides after reading the state. An error leaves
     /// the state unchanged.
     #[expect(clippy::missing_errors_doc, reason = "the errors are those of `change`")]

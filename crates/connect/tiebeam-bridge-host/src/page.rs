@@ -25,7 +25,7 @@ pub(crate) fn pages(store: &Store) -> Pages {
         Page::with_state("bridges", Access::VIEWER, store, |store, context, address| {
             list(store, context, address).boxed()
         })
-        .in_navigation(Group::Data, "Bridges", None)
+        .in_navigation(Group::Messaging, "Bridges", None)
         .in_application(|context| components(context).boxed()),
         Page::new("bridge", Access::VIEWER, |context, address| detail(context, address).boxed())
             .on_submit(Access::OPERATOR, |context, address, _| change(context, address).boxed()),

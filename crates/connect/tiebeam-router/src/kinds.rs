@@ -39,6 +39,8 @@ const CLUSTER_KINDS: &[&str] = &[
     "deployment.released",
     "deployment.restarted",
     "deployment.rolled-back",
+    "deployment.run-failed",
+    "deployment.run-requested",
     "deployment.running",
     "deployment.scaled",
     "deployment.unassigned",

@@ -24,7 +24,7 @@ pub(crate) fn pages(store: &Store) -> Pages {
         Page::with_state("routes", Access::VIEWER, store, |store, context, address| {
             list(store, context, address).boxed()
         })
-        .in_navigation(Group::Data, "Routes", None)
+        .in_navigation(Group::Messaging, "Routes", None)
         .in_application(|context| components(context).boxed()),
         Page::new("route", Access::VIEWER, |context, address| detail(context, address).boxed())
             .on_submit(Access::OPERATOR, |context, address, _| change(context, address).boxed()),

@@ -5,7 +5,7 @@ use http::HeaderValue;
 use rustls::pki_types::ServerName;
 use tiebeam_http::{ForwardProxy, HttpClient, Trust};
 
-use crate::address::NodeAddress;
+use crate::address::{NodeAddress, ParseAddressError};
 use crate::client::Client;
 use crate::http_transport::HttpTransport;
 
@@ -67,6 +67,9 @@ pub enum BuildError {
     /// The address of the proxy is invalid.
     #[error("proxy is not of the form http://[USER:PASSWORD@]HOST[:PORT]")]
     Proxy,
+    /// The variable that [`Client::from_env`] reads has no address.
+    #[error("TIEBEAM_NODE is not the address of a node")]
+    NodeVariable(#[source] ParseAddressError),
 }
 
 impl Client {

@@ -26,6 +26,7 @@ mod address;
 mod answer;
 mod builder;
 mod client;
+mod environment;
 mod error;
 mod events;
 mod failover;

@@ -88,29 +88,21 @@ impl AdminClient {
     /// [`ProxyError`] if there is no answer. An answer with an error status is an answer.
     pub fn request(&self, request: Request<Bytes>) -> BoxFuture<'_, Result<Response<AnswerBody>, ProxyError>> {
         Box::pin(async move {
-            let (mut head, body) = request.into_parts();
-            // The node refuses requests without this header, and doesn't check its value for administrators.
-            head.headers.entry(header::HOST).or_insert(HeaderValue::from_static("localhost"));
-            let path = head.uri.path_and_query().map_or("/", |path| path.as_str()).to_owned();
-            let message = ClientMessage::Request {
-                method: head.method.to_string(),
-                path,
-                headers: header_pairs(&head.headers),
-                body,
-            };
+            let method = request.method().clone();
+            let message = message_of(request);
 
             let mut peer = self.connect().await?;
             let mut left = Vec::new();
             loop {
-                let answer = self.begin_answer(&peer, &message).await?;
+                let answer = begin_answer(&peer, &message, Some(self.clone())).await?;
                 if !sends_away(&answer) {
                     return Ok(answer);
                 }
 
-                tracing::debug!(peer = %peer.node(), method = %head.method, "node can't serve, leaving it");
+                tracing::debug!(peer = %peer.node(), %method, "node can't serve, leaving it");
                 self.connector.leave(&peer).await;
                 left.push(peer.node());
-                if !head.method.is_safe() {
+                if !method.is_safe() {
                     return Ok(answer);
                 }
                 match self.connect().await {
@@ -172,20 +164,40 @@ impl AdminClient {
         let is_failed_probe = O::DECLARATION.is_probe && status == StatusCode::SERVICE_UNAVAILABLE;
         if status.is_success() || is_failed_probe { Ok(whole) } else { Err(failed(status, &whole)) }
     }
+}
 
-    async fn begin_answer(&self, peer: &Peer, request: &ClientMessage) -> Result<Response<AnswerBody>, ProxyError> {
-        let AnswerHead { status, headers, piece } = exchange(peer, request).await?;
-        let mut answer = Response::builder().status(status);
-        // Each connection chooses its own transfer encoding.
-        for (name, value) in headers.iter().filter(|(name, _)| *name != header::TRANSFER_ENCODING.as_str()) {
-            answer = answer.header(name, &value[..]);
-        }
-        let body =
-            AnswerBody { peer: peer.clone(), _client: self.clone(), bytes: Some(piece.bytes), answer: piece.answer };
-        answer.body(body).map_err(|error| {
-            ProxyError::Request(RequestError::Failed(format!("node's answer is not valid HTTP: {error}")))
-        })
+/// Sends a request to a node over a connection that the caller keeps open, and waits for the head of the answer.
+///
+/// # Errors
+/// [`ProxyError`]; the request may have been handled.
+#[doc(hidden)]
+pub async fn request_over(peer: &Peer, request: Request<Bytes>) -> Result<Response<AnswerBody>, ProxyError> {
+    begin_answer(peer, &message_of(request), None).await
+}
+
+fn message_of(request: Request<Bytes>) -> ClientMessage {
+    let (mut head, body) = request.into_parts();
+    // The node refuses requests without this header, and doesn't check its value for administrators.
+    head.headers.entry(header::HOST).or_insert(HeaderValue::from_static("localhost"));
+    let path = head.uri.path_and_query().map_or("/", |path| path.as_str()).to_owned();
+    ClientMessage::Request { method: head.method.to_string(), path, headers: header_pairs(&head.headers), body }
+}
+
+async fn begin_answer(
+    peer: &Peer,
+    request: &ClientMessage,
+    client: Option<AdminClient>,
+) -> Result<Response<AnswerBody>, ProxyError> {
+    let AnswerHead { status, headers, piece } = exchange(peer, request).await?;
+    let mut answer = Response::builder().status(status);
+    // Each connection chooses its own transfer encoding.
+    for (name, value) in headers.iter().filter(|(name, _)| *name != header::TRANSFER_ENCODING.as_str()) {
+        answer = answer.header(name, &value[..]);
     }
+    let body = AnswerBody { peer: peer.clone(), _client: client, bytes: Some(piece.bytes), answer: piece.answer };
+    answer
+        .body(body)
+        .map_err(|error| ProxyError::Request(RequestError::Failed(format!("node's answer is not valid HTTP: {error}"))))
 }
 
 async fn exchange<T: DeserializeOwned>(peer: &Peer, message: &ClientMessage) -> Result<T, ProxyError> {
@@ -194,7 +206,9 @@ async fn exchange<T: DeserializeOwned>(peer: &Peer, message: &ClientMessage) -> 
 }
 
 /// Returns whether the node says that it can't serve, so that another one may do better.
-fn sends_away(answer: &Response<AnswerBody>) -> bool {
+#[doc(hidden)]
+#[must_use]
+pub fn sends_away(answer: &Response<AnswerBody>) -> bool {
     answer.status() == StatusCode::SERVICE_UNAVAILABLE
         && answer.headers().get(header::CONNECTION).is_some_and(|value| value == "close")
 }
@@ -230,7 +244,7 @@ pub struct AnswerBody {
     /// The node that has the rest, even if the client has turned to another one.
     peer: Peer,
     /// Keeps the socket open.
-    _client: AdminClient,
+    _client: Option<AdminClient>,
     /// Bytes that have arrived and were not returned yet.
     bytes: Option<Bytes>,
     /// The number of the open answer; none if all of it has arrived.

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | a program on this machine unless the rules distrust it, or an administrator with a certificate ([`Remote`](crate::Remote)) | everything |
 //! | somebody with a token, or with a user's certificate | what the role allows ([`AccessRole`]), and what ACLs add |
+//! | an instance of a deployment with its token, also on this machine | the rights in the deployment's file |
 //! | anyone else who reaches the HTTP address, also through a reverse proxy or a task of a workflow | the dashboard's first page, health, metrics, the cluster's state |
 //! | a page of another site, in a browser of any of the above | health, and links to pages |
 //!
@@ -36,7 +37,8 @@ use futures::future::{BoxFuture, select};
 use futures::{FutureExt as _, StreamExt as _};
 use tiebeam_api::Role;
 use tiebeam_api::operation::Audit;
-use tiebeam_rights::{Baseline, Permissions, Policy, Principal, Rights, TOKEN_PREFIX};
+use tiebeam_api::rights::INSTANCE_TOKEN_PREFIX;
+use tiebeam_rights::{Permissions, Policy, Rights, TOKEN_PREFIX};
 
 use self::adapter::ReadOnly;
 pub(crate) use self::audit::AuditLog;
@@ -70,11 +72,16 @@ const RIGHTS_TIMEOUT: Duration = Duration::from_secs(3);
 const RIGHTS_UNKNOWN: &str = "this node hasn't read the cluster's users yet, since it reaches no majority of the voters; \
                               hint: tokens in its configuration work";
 
+const INSTANCE_ENDED: &str = "token is wrong, or the instance that has got it has ended; hint: tiebeam deploy status";
+
 /// The paths whose answers come from services and models.
 const CALL_PREFIXES: [&str; 2] = ["/services/", "/v1/"];
 
 const NO_LOCAL_TRUST: &str = "programs on this machine must sign in, since https.trust_local is false; hint: use --token, \
                               or --to with an administrator's certificate";
+
+const NO_TRUST_OF_EDGE: &str = "this request came through a confined edge, which gives its programs no rights; hint: \
+                                add rights to the program's deployment, or use --token";
 
 const UNKNOWN_KEY: &str = "the key id is no account with a signing key; hint: make one with tiebeam access token \
                            --signing, or send a token as the session token";
@@ -86,6 +93,10 @@ pub(crate) struct Admin(pub(crate) Arc<str>);
 /// Marks a request from a user with a certificate. Holds the name in the certificate.
 #[derive(Clone, Debug)]
 pub(crate) struct CertifiedUser(pub(crate) Arc<str>);
+
+/// Marks a request that a confined edge has passed on.
+#[derive(Clone, Debug)]
+pub(crate) struct ThroughEdge;
 
 /// Marks a request whose caller lacks the role of the route. Holds what ACLs allow the caller, which the route checks.
 #[derive(Clone, Debug)]
@@ -131,7 +142,7 @@ impl Refusal {
         );
     }
 
-    fn to_response(&self) -> Response {
+    pub(crate) fn to_response(&self) -> Response {
         let mut answer = refused(self.status, &self.reason);
         if self.status == StatusCode::UNAUTHORIZED {
             answer.headers_mut().insert(header::WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
@@ -172,6 +183,10 @@ impl Gate {
         is_certified: bool,
         from: Option<IpAddr>,
     ) -> Result<(), Refusal> {
+        if let Some(token) = token.filter(|token| is_of_instance(token)) {
+            return self.wait_for_instance(token).await;
+        }
+
         let Some(rights) = self.rights.as_ref().filter(|rights| !rights.policy().is_loaded()) else { return Ok(()) };
         let is_stored = is_certified || token.is_some_and(|token| self.control.rules().account(token).is_none());
         if !is_stored || self.check_attempts(from).is_err() {
@@ -182,6 +197,19 @@ impl Gate {
         }
         // It may be a guess at a token in the configuration.
         self.wrong_tokens.add(from);
+        Err(Refusal { status: StatusCode::SERVICE_UNAVAILABLE, reason: RIGHTS_UNKNOWN.to_owned() })
+    }
+
+    /// Gives this node time to learn of a token that has just become valid.
+    async fn wait_for_instance(&self, token: &str) -> Result<(), Refusal> {
+        let Some(rights) = &self.rights else { return Ok(()) };
+        if rights.policy().instance_of_token(token).is_none() {
+            rights.wait_for_instance_token(token, RIGHTS_TIMEOUT).await;
+        }
+
+        if rights.policy().is_loaded() {
+            return Ok(());
+        }
         Err(Refusal { status: StatusCode::SERVICE_UNAVAILABLE, reason: RIGHTS_UNKNOWN.to_owned() })
     }
 
@@ -196,6 +224,12 @@ impl Gate {
 
     /// Returns who has a token. A wrong one counts against the address `from`.
     pub(crate) fn account(&self, token: &str, from: Option<IpAddr>) -> Result<Caller, Refusal> {
+        // These can't be guessed. The instances of a node share an address, and one must not shut the others out.
+        if is_of_instance(token) {
+            let refusal = || Refusal { status: StatusCode::UNAUTHORIZED, reason: INSTANCE_ENDED.to_owned() };
+            return self.owner(token).ok_or_else(refusal);
+        }
+
         self.check_attempts(from)?;
         self.owner(token).ok_or_else(|| {
             self.wrong_tokens.add(from);
@@ -205,6 +239,10 @@ impl Gate {
     }
 
     fn owner(&self, token: &str) -> Option<Caller> {
+        if is_of_instance(token) {
+            return self.policy().instance_of_token(token).map(Caller::Instance);
+        }
+
         let stored = || {
             let policy = self.policy();
             policy.user_of_token(token).map(|name| Caller::stored(&policy, name))
@@ -229,8 +267,8 @@ impl Gate {
         }
 
         // The last user's token must not become a way to the rights of this machine when it is revoked.
-        if !self.has_accounts() && !bearer_token(request.headers()).is_some_and(|token| token.starts_with(TOKEN_PREFIX))
-        {
+        let is_issued = |token: &str| token.starts_with(TOKEN_PREFIX) || is_of_instance(token);
+        if !self.has_accounts() && !bearer_token(request.headers()).is_some_and(is_issued) {
             return Ok(self.without_token(request));
         }
 
@@ -247,15 +285,21 @@ impl Gate {
         if self.control.rules().distrusts_local { Caller::Unknown } else { local_or_unknown(request) }
     }
 
-    /// Returns the caller, also with a refusal.
-    fn check(&self, route: RouteAccess, request: &Request) -> Result<Caller, (Caller, Refusal)> {
+    /// Refuses a request from outside the allowed networks.
+    pub(crate) fn check_address(&self, request: &Request) -> Result<(), Refusal> {
         let rules = self.control.rules();
         if let Some(from) =
             rate_limit::address(request).filter(|from| !from.is_loopback() && !rules.allows_address(*from))
         {
             let reason = format!("{from} may not use this node; hint: add its network to access.networks");
-            return Err((Caller::Unknown, Refusal::forbidden(reason)));
+            return Err(Refusal::forbidden(reason));
         }
+        Ok(())
+    }
+
+    /// Returns the caller, also with a refusal.
+    fn check(&self, route: RouteAccess, request: &Request) -> Result<Caller, (Caller, Refusal)> {
+        self.check_address(request).map_err(|refusal| (Caller::Unknown, refusal))?;
         let caller = self.caller(request).map_err(|refusal| (Caller::Unknown, refusal))?;
         let Err(refusal) = authorize(&self.names, route, &caller, request) else { return Ok(caller) };
         let may_sign_in = matches!(caller, Caller::Unknown) && self.has_accounts() && !is_cross_origin(request);
@@ -274,6 +318,10 @@ impl Gate {
         if matches!(caller, Caller::Local) {
             return Some(self.control.wait_for(|now| now.distrusts_local));
         }
+        if let Caller::Instance(instance) = caller {
+            return Some(self.rights.as_ref()?.wait_for_instance_change(Arc::clone(instance), Arc::clone(policy)));
+        }
+
         let user = caller.user()?.to_owned();
         let stored = self.rights.as_ref()?.wait_for_change(&user, Arc::clone(policy));
         let before = Arc::clone(rules);
@@ -284,8 +332,7 @@ impl Gate {
     fn permissions(&self, caller: &Caller, request: &Request) -> Permissions {
         // Behind a proxy, the address is not that of the user.
         let host = rate_limit::address(request).filter(|_| forwarding_header(request.headers()).is_none());
-        let baseline = Baseline::Role(caller.user_role());
-        self.policy().permissions(&Principal { name: caller.name().into(), baseline, host })
+        caller.permissions(&self.policy(), host)
     }
 }
 
@@ -394,6 +441,16 @@ fn local_or_unknown(request: &Request) -> Caller {
     if check_local(request).is_ok() { Caller::Local } else { Caller::Unknown }
 }
 
+/// Returns whether a request claims to come from an instance. It is then refused unless that is true.
+pub(crate) fn has_instance_token(headers: &HeaderMap) -> bool {
+    let token = header_text(headers, "authorization").and_then(|value| value.strip_prefix("Bearer "));
+    token.is_some_and(is_of_instance)
+}
+
+fn is_of_instance(token: &str) -> bool {
+    token.starts_with(INSTANCE_TOKEN_PREFIX)
+}
+
 fn bearer_token(headers: &HeaderMap) -> Option<&str> {
     // The SDKs of AWS can only send it as their session token. That of a session with AWS is not meant for the node.
     let session_token = || header_text(headers, "x-amz-security-token").filter(|token| token.starts_with("tiebeam-"));
@@ -409,6 +466,9 @@ fn authorize(names: &HostNames, route: RouteAccess, caller: &Caller, request: &R
     let headers = request.headers();
     let needs_role = route.role > Role::Public;
     if !caller.has_role(route.role) {
+        if caller.user().is_none() && request.extensions().get::<ThroughEdge>().is_some() {
+            return Err(Refusal::forbidden(NO_TRUST_OF_EDGE));
+        }
         if caller.user().is_none() {
             return Err(match check_local(request) {
                 Ok(()) => Refusal::forbidden(NO_LOCAL_TRUST),

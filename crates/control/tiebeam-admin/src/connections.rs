@@ -348,8 +348,7 @@ fn answer_requests(
                     request.extensions_mut().insert(Encrypted);
                 }
 
-                let Ok(answer) = if transport == Transport::HttpToHttps && !PLAIN_PATHS.contains(&request.uri().path())
-                {
+                let Ok(answer) = if transport == Transport::HttpToHttps && needs_https(&request) {
                     Ok(last_answer(
                         StatusCode::BAD_REQUEST,
                         "this address serves HTTPS; hint: use https:// instead of http://",
@@ -425,6 +424,11 @@ async fn refuse(stream: Box<dyn Stream>, reason: &str) {
     builder.timer(TokioTimer::new()).header_read_timeout(CLOSE_TIMEOUT);
     let connection = builder.serve_connection(TokioIo::new(stream), answer);
     let _ = tiebeam_world::timeout(CLOSE_TIMEOUT, connection).await;
+}
+
+/// Instances reach their own node without TLS, since its certificate rarely has the name by which they know it.
+fn needs_https<B>(request: &axum::http::Request<B>) -> bool {
+    !PLAIN_PATHS.contains(&request.uri().path()) && !crate::access::has_instance_token(request.headers())
 }
 
 /// Refuses a request, and closes its connection.

@@ -50,6 +50,7 @@ mod source;
 mod spans;
 mod throttle;
 mod tls;
+mod tls_hosts;
 
 #[doc(hidden)]
 pub use access::TARGET_PREFIX;
@@ -80,3 +81,4 @@ pub use server::{Bound, ServeError, Server};
 pub use server_state::ServerState;
 pub use source::{KeyAccess, Source};
 pub use tls::{Accepted, Tls, is_https};
+pub use tls_hosts::HostCertificateError;

@@ -6,26 +6,29 @@
 //! [`Remote`] is the node's side. [`AdminClient`] is the administrator's, and [`Proxy`] serves it as HTTP on the
 //! administrator's machine.
 
+pub(crate) mod forwarder;
 mod proxy;
 
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use axum::Router;
 use axum::body::{Body, BodyDataStream, Bytes, HttpBody};
-use axum::http::Request;
+use axum::extract::ConnectInfo;
+use axum::http::{Request, header};
 use futures::StreamExt;
 use futures::future::BoxFuture;
 use tiebeam_admin_client::rpc::messages::{AnswerHead, ClientMessage, Piece, VERSION, header_pairs};
 pub use tiebeam_admin_client::rpc::{AdminClient, AnswerBody, ProxyError};
-use tiebeam_wire::codec;
+use tiebeam_wire::{NodeId, codec};
 use tiebeam_world::lock;
 use tokio::sync::{mpsc, oneshot};
 use tower::ServiceExt;
 
 pub use self::proxy::Proxy;
-use crate::access::{Admin, CertifiedUser};
+use crate::access::{Admin, CertifiedUser, ThroughEdge};
 use crate::drain::Drain;
 
 /// The maximum number of bytes of one piece.
@@ -34,7 +37,8 @@ const PIECE_BYTES_MAX: usize = 1024 * 1024;
 /// How long an answer stays open while the client doesn't request the next piece.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The maximum number of answers that are open at once. Further requests fail if their answer has several pieces.
+/// The maximum number of answers that are open at once, for all certificates together and for each confined edge.
+/// Further requests fail if their answer has several pieces.
 const OPEN_ANSWERS_MAX: usize = 256;
 
 /// Receives the next piece of an answer, and whether it is the last one.
@@ -75,6 +79,17 @@ struct OpenAnswers {
 enum Bearer {
     Administrator(Arc<str>),
     User(Arc<str>),
+    /// A confined edge at this address, which passes on the requests of others.
+    Edge(NodeId, SocketAddr),
+}
+
+impl Bearer {
+    const fn edge(&self) -> Option<NodeId> {
+        match self {
+            Self::Edge(edge, _) => Some(*edge),
+            Self::Administrator(_) | Self::User(_) => None,
+        }
+    }
 }
 
 impl Remote {
@@ -101,14 +116,29 @@ impl Remote {
         self.answer_bearer(Bearer::User(user.into()), message)
     }
 
+    /// As [`Remote::answer`], for a request that the confined edge at `address` passes on. It has only the rights of
+    /// the token in it.
+    ///
+    /// # Errors
+    /// As for [`Remote::answer`].
+    #[doc(hidden)]
+    pub async fn answer_edge(
+        &self,
+        edge: NodeId,
+        address: SocketAddr,
+        message: &[u8],
+    ) -> Result<Bytes, impl std::error::Error + use<>> {
+        self.respond_tracked(Bearer::Edge(edge, address), message).await
+    }
+
     fn answer_bearer<'a>(&'a self, bearer: Bearer, message: &'a [u8]) -> BoxFuture<'a, Result<Bytes, String>> {
-        Box::pin(async move {
-            let _tracked = self.drain.track();
-            self.respond(&bearer, message).await.map_err(|error| {
-                tracing::debug!(?bearer, %error, "message from another machine gets no answer");
-                error.to_string()
-            })
-        })
+        Box::pin(async move { self.respond_tracked(bearer, message).await.map_err(|error| error.to_string()) })
+    }
+
+    async fn respond_tracked(&self, bearer: Bearer, message: &[u8]) -> Result<Bytes, RemoteError> {
+        let _tracked = self.drain.track();
+        let answer = self.respond(&bearer, message).await;
+        answer.inspect_err(|error| tracing::debug!(?bearer, %error, "message from another machine gets no answer"))
     }
 
     async fn respond(&self, bearer: &Bearer, message: &[u8]) -> Result<Bytes, RemoteError> {
@@ -118,6 +148,11 @@ impl Remote {
                 let mut request = match bearer.clone() {
                     Bearer::Administrator(name) => request.extension(Admin(name)),
                     Bearer::User(name) => request.extension(CertifiedUser(name)),
+                    // Without this header, an edge on the core's own machine would have the rights of that machine.
+                    Bearer::Edge(edge, address) => request
+                        .extension(ThroughEdge)
+                        .extension(ConnectInfo(address))
+                        .header(header::VIA, format!("1.1 edge-{}", edge.0)),
                 };
                 for (name, value) in &headers {
                     request = request.header(name, &value[..]);
@@ -164,7 +199,8 @@ impl Remote {
     fn keep_open(&self, bearer: Bearer, reader: AnswerReader) -> Result<u64, RemoteError> {
         let (sender, requests) = mpsc::channel(1);
         let mut open = self.open();
-        if open.by_number.len() >= OPEN_ANSWERS_MAX {
+        let sharing = open.by_number.values().filter(|(other, _)| other.edge() == bearer.edge());
+        if sharing.count() >= OPEN_ANSWERS_MAX {
             return Err(RemoteError::TooManyOpen);
         }
         open.last += 1;

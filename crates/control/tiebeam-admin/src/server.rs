@@ -9,12 +9,14 @@ use axum::middleware::Next;
 use axum::response::Response;
 use axum::{Router, middleware};
 use futures::future::BoxFuture;
+use tiebeam_cluster::Cluster;
 use tiebeam_world::TaskGuard;
 use tokio::net::TcpListener;
 
 use crate::connections::{CONNECTIONS_MAX, Connections};
 use crate::drain::Drain;
 use crate::operation_set::{BODY_BYTES_MAX, Operations};
+use crate::remote::forwarder;
 use crate::routes::Routes;
 use crate::server_state::ServerState;
 use crate::source::Source;
@@ -56,6 +58,8 @@ pub struct Bound {
     operations: Operations,
     connections_max: usize,
     tls: Option<Tls>,
+    /// Set on a confined edge, which passes requests on to the cores of this cluster.
+    forwards_to: Option<Cluster>,
 }
 
 impl Bound {
@@ -67,7 +71,14 @@ impl Bound {
         let error = |source| ServeError { address, source };
         let listener = TcpListener::bind(address).await.map_err(error)?;
         let address = listener.local_addr().map_err(error)?;
-        Ok(Self { listener, address, operations: operations::data(), connections_max: CONNECTIONS_MAX, tls: None })
+        Ok(Self {
+            listener,
+            address,
+            operations: operations::data(),
+            connections_max: CONNECTIONS_MAX,
+            tls: None,
+            forwards_to: None,
+        })
     }
 
     /// Sets the operations that are served beside the node's [own](operations::own) ones. Default: [`operations::data`].
@@ -91,6 +102,13 @@ impl Bound {
         Self { tls, ..self }
     }
 
+    /// Passes all requests but those for health and metrics on to the cores of `cluster`, as a confined edge must.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn forwarding_to(self, cluster: Cluster) -> Self {
+        Self { forwards_to: Some(cluster), ..self }
+    }
+
     /// Starts to serve the admin API of `source` in a task of its own.
     #[must_use]
     pub fn serve(self, source: Arc<dyn Source>) -> Server {
@@ -103,11 +121,16 @@ impl Bound {
     /// Panics if two operations or routes have the same method and path.
     #[must_use]
     pub fn into_server(self, source: Arc<dyn Source>, routes: Routes) -> Server {
-        let Self { listener, address, operations, connections_max, tls } = self;
+        let Self { listener, address, operations, connections_max, tls, forwards_to } = self;
         let connections = Connections::new(connections_max, tls);
         let operations = operations::own().merge(operations);
         let state = operations.server_state(source, connections.clone());
-        let router = router(state.clone(), operations, routes);
+
+        let mut router = router(state.clone(), operations, routes);
+        if let Some(cluster) = forwards_to {
+            router = router.layer(middleware::from_fn_with_state((cluster, state.clone()), forwarder::forward));
+        }
+
         let remote = Remote::new(router.clone(), connections.drain().clone());
         Server { address, listener: Arc::new(listener), connections, router, remote, state, task: None }
     }

@@ -9,9 +9,12 @@ use tiebeam_net::ServerCertificate;
 use tiebeam_world::lock;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsAcceptor;
-use tokio_rustls::rustls::SupportedProtocolVersion;
+use tokio_rustls::rustls::crypto::ring::default_provider;
 use tokio_rustls::rustls::version::{TLS12, TLS13};
+use tokio_rustls::rustls::{ServerConfig, SupportedProtocolVersion};
 use tokio_rustls::server::TlsStream;
+
+use crate::tls_hosts::{HostCertificateError, HostCertificates, Resolver};
 
 /// The first byte of every TLS connection: the type of a handshake record (RFC 8446, section 5.1).
 const HANDSHAKE_RECORD: u8 = 22;
@@ -25,6 +28,7 @@ static SERVICE_VERSIONS: &[&SupportedProtocolVersion] = &[&TLS13, &TLS12];
 #[derive(Clone)]
 pub struct Tls {
     current: Arc<Mutex<InUse>>,
+    hosts: HostCertificates,
     offer: Offer,
 }
 
@@ -43,7 +47,7 @@ struct Offer {
 
 impl fmt::Debug for Tls {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Tls").field(&self.certificate()).finish()
+        f.debug_tuple("Tls").field(&self.certificates()).finish()
     }
 }
 
@@ -68,17 +72,16 @@ impl Tls {
     }
 
     /// Offers `protocols` by ALPN, over TLS 1.2 and 1.3. A client gets the first certificate that has the name for
-    /// which it asks, or else the first of all.
-    ///
-    /// # Panics
-    /// If there is no certificate.
+    /// which it asks, or else that of [its host](Tls::set_for_host), or else the first of all. Without any
+    /// certificate, handshakes fail.
     #[must_use]
     pub fn for_services(certificates: Vec<ServerCertificate>, protocols: &'static [&'static str]) -> Self {
         Self::with_offer(certificates, Offer { versions: SERVICE_VERSIONS, protocols })
     }
 
     fn with_offer(certificates: Vec<ServerCertificate>, offer: Offer) -> Self {
-        Self { current: Arc::new(Mutex::new(with_acceptor(certificates, offer))), offer }
+        let hosts = HostCertificates::default();
+        Self { current: Arc::new(Mutex::new(with_acceptor(certificates, &hosts, offer))), hosts, offer }
     }
 
     /// Replaces the certificate for new connections. Open ones stay.
@@ -87,20 +90,39 @@ impl Tls {
     }
 
     /// As [`Tls::set`], for several certificates.
-    ///
-    /// # Panics
-    /// If there is no certificate.
     pub fn set_all(&self, certificates: Vec<ServerCertificate>) {
-        *lock(&self.current) = with_acceptor(certificates, self.offer);
+        *lock(&self.current) = with_acceptor(certificates, &self.hosts, self.offer);
+    }
+
+    /// Adds or replaces the certificate for the clients that ask for `host`. `pem` has the private key and the chain.
+    ///
+    /// # Errors
+    /// If `pem` can't be used. The previous certificate then stays.
+    pub fn set_for_host(&self, host: &str, pem: &[u8]) -> Result<(), HostCertificateError> {
+        self.hosts.set(host, pem)
+    }
+
+    /// Removes the certificate that [`Tls::set_for_host`] has added.
+    pub fn remove_for_host(&self, host: &str) {
+        self.hosts.remove(host);
+    }
+
+    /// Returns whether there is no certificate of either kind, so that handshakes fail.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.hosts.is_empty() && lock(&self.current).certificates.is_empty()
     }
 
     /// Returns the first certificate in use.
+    ///
+    /// # Panics
+    /// If there is none.
     #[must_use]
     pub fn certificate(&self) -> ServerCertificate {
         lock(&self.current).certificates[0].clone()
     }
 
-    /// Returns all certificates in use.
+    /// Returns the certificates in use, without those for single hosts.
     #[must_use]
     pub fn certificates(&self) -> Vec<ServerCertificate> {
         lock(&self.current).certificates.clone()
@@ -120,9 +142,20 @@ impl Tls {
     }
 }
 
-fn with_acceptor(certificates: Vec<ServerCertificate>, offer: Offer) -> InUse {
-    let (first, others) = certificates.split_first().expect("a server of HTTPS has a certificate");
-    let mut config = first.server_config_with(others, offer.versions);
+fn with_acceptor(certificates: Vec<ServerCertificate>, hosts: &HostCertificates, offer: Offer) -> InUse {
+    let mut resolver = Resolver { configured: None, hosts: hosts.clone() };
+    let mut config = if let Some((first, others)) = certificates.split_first() {
+        let mut config = first.server_config_with(others, offer.versions);
+        resolver.configured = Some(config.cert_resolver);
+        config.cert_resolver = Arc::new(resolver);
+        config
+    } else {
+        ServerConfig::builder_with_provider(Arc::new(default_provider()))
+            .with_protocol_versions(offer.versions)
+            .expect("the provider supports each version of TLS")
+            .with_no_client_auth()
+            .with_cert_resolver(Arc::new(resolver))
+    };
     config.alpn_protocols = offer.protocols.iter().map(|protocol| protocol.as_bytes().to_vec()).collect();
     InUse { certificates, acceptor: TlsAcceptor::from(Arc::new(config)) }
 }

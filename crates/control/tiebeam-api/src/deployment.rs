@@ -4,8 +4,10 @@
 //! positional encoding.
 
 pub(crate) mod check;
+mod command;
 mod module;
 mod quantity;
+mod rights;
 mod service;
 mod service_check;
 mod spec;
@@ -14,11 +16,13 @@ mod tests;
 mod view;
 
 pub use self::check::{INSTANCES_MAX, InvalidSpec, NAME_BYTES_MAX, SPEC_BYTES_MAX, check_name};
+pub use self::command::{CommandRunState, CommandRunView, CommandSpec, check_run_id};
 pub use self::module::{ACTOR_MEMORY_BYTES_MAX, Grants, MODULE_BYTES_MAX, ModuleSpec, ModuleView, check_module};
 pub use self::quantity::{Count, Cpu, Memory, TimeSpan};
+pub use self::rights::{RightAction, RightResource, RightSpec};
 pub use self::service::{
     DataSpec, ExposeSpec, FilesSpec, ImageSpec, ProcessSpec, PullPolicy, ServiceSpec, StopSignal, StopTarget, TcpSpec,
-    VolumesSpec,
+    TimeoutsSpec, VolumesSpec,
 };
 pub use self::spec::{
     ActorSpec, ContainerSpec, DeploymentSpec, HealthSpec, PlacementSpec, ProgramSpec, Protocol, ResourcesSpec, ScaleBy,

@@ -6,18 +6,20 @@ use serde::{Deserialize, Serialize};
 
 /// The role of the nodes that a join token admits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "lowercase")]
+#[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum JoinRole {
     /// Cores, which also receive the key of the certificate authority.
     Core,
-    /// Edges.
+    /// Edges, which may read and write all data.
     Edge,
+    /// Edges that get only the work that is assigned to them.
+    ConfinedEdge,
 }
 
 /// The text is not the name of a [`JoinRole`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("role is {0:?}, expected core or edge")]
+#[error("role is {0:?}, expected core, edge or confined-edge")]
 pub struct ParseJoinRoleError(String);
 
 impl FromStr for JoinRole {
@@ -27,6 +29,7 @@ impl FromStr for JoinRole {
         match text {
             "core" => Ok(Self::Core),
             "edge" => Ok(Self::Edge),
+            "confined-edge" => Ok(Self::ConfinedEdge),
             _ => Err(ParseJoinRoleError(text.to_owned())),
         }
     }
@@ -37,6 +40,7 @@ impl fmt::Display for JoinRole {
         f.write_str(match self {
             Self::Core => "core",
             Self::Edge => "edge",
+            Self::ConfinedEdge => "confined-edge",
         })
     }
 }

@@ -20,6 +20,7 @@ pub const RESERVED_PREFIXES: &[&str] = &[
     "tiebeam/bridge-state/",
     "tiebeam/bridges/",
     tiebeam_views::reserved::CACHES_PREFIX,
+    crate::certificate::CERTIFICATES_PREFIX,
     "tiebeam/deployments/",
     "tiebeam/flows/",
     "tiebeam/join/",

@@ -14,6 +14,7 @@ mod audit;
 mod backup;
 pub mod bridge;
 mod cache;
+pub mod certificate;
 mod chaos;
 pub mod declared;
 pub mod deployment;

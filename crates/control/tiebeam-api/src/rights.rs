@@ -11,6 +11,9 @@ use crate::operation::choices;
 /// The prefix of the keys that hold users, ACLs and quotas.
 pub const RIGHTS_PREFIX: &str = "tiebeam/rights/";
 
+/// The beginning of the token that an instance of a deployment gets.
+pub const INSTANCE_TOKEN_PREFIX: &str = "tiebeam-instance-";
+
 /// The name that stands for every user, every client, or every resource of a type.
 pub const WILDCARD: &str = "*";
 

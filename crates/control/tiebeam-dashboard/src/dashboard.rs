@@ -14,11 +14,12 @@
 //! | `/application` | GET | The drawing of all resources, or of the flow through one: `kind`, `name`. |
 //! | `/resources` | GET | Declared resources with their authors. |
 //! | `/links` | GET | Which nodes reach which. |
+//! | `/node` | GET | One node: `name`. `minutes` is the range of its charts: 5, 15 or 60. |
 //! | `/actors` | GET | The actors of `node`. |
 //! | `/actor` | GET | One actor: `pid`. |
 //! | `/services` | GET | Services with their instances. |
 //! | `/deployments` | GET | Deployments. |
-//! | `/deployment` | GET, POST | One deployment: `name`. With `instance`, also that instance's log. |
+//! | `/deployment` | GET, POST | One deployment: `name`. With `instance`, also that instance's log. `minutes` is as for a node. |
 //! | `/models` | GET | Models, and the memory budgets of the nodes. |
 //! | `/model` | GET, POST | One model: `name`. |
 //! | `/durable` | GET | The kinds of durable actors. |

@@ -90,12 +90,12 @@ pub(crate) fn refusal(pages: &Pages, status: StatusCode, address: &Address, view
 fn navigation(entries: &[Entry], section: &str) -> Markup {
     html! {
         nav aria-label="Pages" {
-            ul {
-                @for (index, Entry { page, group, title, shortcut }) in entries.iter().enumerate() {
-                    @let begins_group = index > 0 && entries[index - 1].group != *group;
-                    li.group[begins_group] { a href=(link(page, &[])) data-go=[shortcut]
-                           aria-current=[(*page == section).then_some("page")] { (title) } }
-                }
+            @for group in entries.chunk_by(|a, b| a.group == b.group) {
+                @let heading = group[0].group.heading();
+                div.group aria-hidden="true" { (heading) }
+                ul aria-label=(heading) { @for Entry { page, title, shortcut, .. } in group {
+                    li { a href=(link(page, &[])) data-go=[shortcut] aria-current=[(*page == section).then_some("page")] { (title) } }
+                } }
             }
         }
     }
@@ -177,11 +177,13 @@ mod tests {
         ]);
         let entries = pages::base().merge(added).merge(pages::keys()).navigation();
         let html = navigation(&entries, "").into_string();
-        let items = html.split("<li").skip(1).filter_map(|item| {
-            let letter = item.split_once("data-go=\"")?.1.chars().next()?;
-            Some(if item.starts_with(" class=\"group\"") { format!(" {letter}") } else { letter.to_string() })
+        let groups = html.split("<ul aria-label=\"").skip(1).map(|group| {
+            let (heading, items) = group.split_once('"').unwrap();
+            let letters: String = items.split("data-go=\"").skip(1).filter_map(|rest| rest.chars().next()).collect();
+            format!("{heading} {letters}")
         });
-        assert_eq!(items.collect::<String>(), "cav ks wdy lhxo");
+        let expected = ["Nodes cav", "Applications ", "Monitoring l", "Data ks", "Workflows wdy", "Administration hxo"];
+        assert_eq!(groups.collect::<Vec<_>>(), expected);
     }
 
     #[test]

@@ -41,6 +41,8 @@ pub mod history;
 mod indent;
 mod kinds;
 mod live;
+pub mod metric_charts;
+pub mod metric_result;
 mod ordered_json;
 mod overview;
 mod page;
@@ -53,6 +55,7 @@ mod resource_kind;
 pub mod sample;
 pub mod secrets;
 mod sign_in;
+pub mod spec_changes;
 mod view;
 
 pub use actions::Actions;

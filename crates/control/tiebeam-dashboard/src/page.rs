@@ -32,12 +32,32 @@ type Submit = dyn for<'a> Fn(&'a Context, &'a Address, &'a Fields) -> Outcome<'a
 pub enum Group {
     /// The nodes, and what runs on them.
     Nodes,
-    /// Stored data.
+    /// Applications, and their deployments and models.
+    Applications,
+    /// Metrics, alerts and events.
+    Monitoring,
+    /// Topics, and what reads and writes them.
+    Messaging,
+    /// Other stored data.
     Data,
     /// Workflows.
     Workflows,
     /// Tools for operators.
     Tools,
+}
+
+impl Group {
+    pub(crate) const fn heading(self) -> &'static str {
+        match self {
+            Self::Nodes => "Nodes",
+            Self::Applications => "Applications",
+            Self::Monitoring => "Monitoring",
+            Self::Messaging => "Messaging",
+            Self::Data => "Data",
+            Self::Workflows => "Workflows",
+            Self::Tools => "Administration",
+        }
+    }
 }
 
 /// An entry in the navigation.

@@ -8,6 +8,7 @@ mod chaos;
 mod cluster;
 mod keys;
 mod links;
+mod node;
 mod raft_groups;
 mod rights;
 mod services;
@@ -30,8 +31,9 @@ pub(crate) fn base() -> Pages {
             "Cluster",
             Some('c'),
         ),
+        Page::new("node", Access::VIEWER, |context, at| node::view(context, at).boxed()),
         Page::new("application", Access::VIEWER, |context, at| application::view(context, at).map(Ok).boxed())
-            .in_navigation(Group::Nodes, "Application", None),
+            .in_navigation(Group::Applications, "Application", None),
         Page::new("actors", Access::VIEWER, |context, at| actors::list(context, at).boxed()).in_navigation(
             Group::Nodes,
             "Actors",
@@ -44,7 +46,7 @@ pub(crate) fn base() -> Pages {
             Some('v'),
         ),
         Page::new("audit", Access::VIEWER, |context, at| async { audit::list(context, at) }.boxed()).in_navigation(
-            Group::Tools,
+            Group::Monitoring,
             "Audit log",
             Some('l'),
         ),

@@ -21,7 +21,7 @@ pub fn pages(inventory: Inventory) -> Pages {
     let page = Page::new("resources", Access::Role(AccessRole::Viewer), move |context, at| {
         list(inventory.clone(), context, at).boxed()
     });
-    Pages::from_iter([page.in_navigation(Group::Tools, "Resources", None)])
+    Pages::from_iter([page.in_navigation(Group::Applications, "Resources", None)])
         .with_problem_link("resource", |_| Some(link("resources", &[])))
 }
 

@@ -204,7 +204,11 @@ impl Planner<'_> {
                 continue;
             }
 
-            let Some(action) = self.action(id, draft.current, after) else {
+            let mut action = self.action(id, draft.current, after);
+            if action.is_none() && provider.was_rolled_back(name).await? {
+                action = Some(ChangeAction::Finish);
+            }
+            let Some(action) = action else {
                 plan.unchanged += 1;
                 if may_lose_dependency {
                     collect_error(plan, id, provider.check(draft).await)?;

@@ -51,6 +51,12 @@ pub trait Provider: Send + Sync + 'static {
         Box::pin(async { Ok(()) })
     }
 
+    /// Returns whether the cluster has undone the last change of a resource. Its spec is then applied even if it is
+    /// unchanged, which confirms it.
+    fn was_rolled_back<'a>(&'a self, _name: &'a str) -> Outcome<'a, bool> {
+        Box::pin(async { Ok(false) })
+    }
+
     /// Returns whether changing an existing resource destroys stored data. `after` is none for a deletion.
     fn destroys_data<'a>(&'a self, _name: &'a str, _after: Option<&'a Value>) -> Outcome<'a, bool> {
         Box::pin(async { Ok(false) })

@@ -6,10 +6,12 @@
 //! | `acls/NAME` | the list of ACLs that name this user |
 //! | `calls/NAME` | the list of this user's ACLs for calls. Earlier releases ignore the key |
 //! | `deleted/NAME` | when this user was deleted, in milliseconds since 1970. Earlier releases ignore the key |
+//! | `instances/ASSIGNMENT` | the hash and the rights of an instance's token. Needs cluster version 5 |
 //! | `keys/actor-tokens` | the key that signs tokens for actors. Needs cluster version 5 |
 //! | `quotas/SUBJECT` | a [`Quota`]; the subject is JSON too |
 
 use std::collections::{BTreeMap, HashMap};
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use serde::de::DeserializeOwned;
@@ -19,7 +21,8 @@ use tiebeam_api::rights::{
 use tiebeam_kv_client::{Page, Revision};
 
 use crate::actor_token::{ACTOR_TOKEN_KEY, SigningKey};
-use crate::permissions::{Permissions, Principal};
+use crate::instance_token::{InstanceIdentity, assignment_of};
+use crate::permissions::{Baseline, Permissions, Principal};
 use crate::user::{User, token_hash};
 
 /// All users, ACLs and quotas as they were at one moment.
@@ -36,6 +39,8 @@ pub struct Policy {
     pub(crate) call_acls: BTreeMap<String, Arc<[CallAcl]>>,
     pub(crate) quotas: BTreeMap<QuotaSubject, Quota>,
     pub(crate) actor_token_key: Option<SigningKey>,
+    /// The instances that have a valid token, by the ids of their assignments.
+    instances: BTreeMap<Arc<str>, Arc<InstanceIdentity>>,
 }
 
 /// Returns the key whose value is the [`User`] with this name.
@@ -92,6 +97,12 @@ impl Policy {
                 self.call_acls.insert(name.to_owned(), acls.into());
             }
             ("calls", None) => drop(self.call_acls.remove(name)),
+            ("instances", _) => {
+                match value.and_then(|value| InstanceIdentity::new(name, decode(key, value)?)) {
+                    Some(instance) => self.instances.insert(name.into(), Arc::new(instance)),
+                    None => self.instances.remove(name),
+                };
+            }
             ("keys", _) if key == ACTOR_TOKEN_KEY => self.actor_token_key = value.and_then(|value| decode(key, value)),
             ("quotas", _) => {
                 let Some(subject) = decode(key, name.as_bytes()) else { return };
@@ -127,6 +138,35 @@ impl Policy {
         let call_acls = [&*principal.name, WILDCARD].map(|user| self.call_acls.get(user).cloned().unwrap_or_default());
         let revision = self.revision.unwrap_or_default().0;
         Permissions { baseline: principal.baseline, host: principal.host, revision, acls, call_acls }
+    }
+
+    /// Returns what an instance may do from the address `host`. Of the stored ACLs, only those that deny something to
+    /// all users apply to it.
+    #[must_use]
+    pub fn instance_permissions(&self, instance: &InstanceIdentity, host: Option<IpAddr>) -> Permissions {
+        let acls = self.acls.get(WILDCARD).into_iter().flat_map(|acls| acls.iter());
+        let denials = acls.filter(|acl| acl.effect == Effect::Deny).cloned().collect();
+        let call_acls = self.call_acls.get(WILDCARD).into_iter().flat_map(|acls| acls.iter());
+        let call_denials = call_acls.filter(|acl| acl.effect == Effect::Deny).cloned().collect();
+
+        Permissions {
+            baseline: Baseline::Role(UserRole::None),
+            host,
+            revision: self.revision.unwrap_or_default().0,
+            acls: [Arc::clone(&instance.acls), denials],
+            call_acls: [Arc::clone(&instance.call_acls), call_denials],
+        }
+    }
+
+    /// Returns the instance of a deployment that has this token.
+    #[must_use]
+    pub fn instance_of_token(&self, token: &str) -> Option<Arc<InstanceIdentity>> {
+        self.instances.get(assignment_of(token)?).filter(|instance| instance.has_token(token)).cloned()
+    }
+
+    /// Returns whether the token of `instance` is still valid.
+    pub(crate) fn has_instance(&self, instance: &InstanceIdentity) -> bool {
+        self.instances.get(&instance.assignment).is_some_and(|known| **known == *instance)
     }
 
     /// Returns whether the user `name` is the same in `other`, and has the same ACLs.
@@ -227,7 +267,6 @@ fn deny_everything(user: &str) -> Vec<Acl> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::permissions::Baseline;
 
     const USER: &str = concat!(
         r#"{"role":"viewer","credentials":[{"mechanism":"SCRAM-SHA-256","iterations":4096,"#,

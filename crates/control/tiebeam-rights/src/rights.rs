@@ -18,6 +18,7 @@ use tiebeam_wire::ClusterVersion;
 use tokio::sync::watch;
 
 use crate::error::{RightsError, check_name};
+use crate::instance_token::InstanceIdentity;
 use crate::policy::{Policy, acls_key, call_acls_key, decode, deletion_key, quota_key, user_key};
 use crate::quota::{Balances, Direction, Meter};
 use crate::user::User;
@@ -132,6 +133,25 @@ impl Rights {
         let mut policy = self.policy.subscribe();
         let name = name.to_owned();
         Box::pin(async move { drop(policy.wait_for(|now| !now.agrees_on(&name, &before)).await) })
+    }
+
+    /// Waits until the token of `instance` has ended, or the ACLs for all users are no longer as in `before`.
+    #[must_use]
+    pub fn wait_for_instance_change(
+        &self,
+        instance: Arc<InstanceIdentity>,
+        before: Arc<Policy>,
+    ) -> BoxFuture<'static, ()> {
+        let mut policy = self.policy.subscribe();
+        let has_changed = move |now: &Arc<Policy>| !now.has_instance(&instance) || !now.agrees_on(WILDCARD, &before);
+        Box::pin(async move { drop(policy.wait_for(has_changed).await) })
+    }
+
+    /// Waits up to `timeout` until this node knows `token` as that of an instance.
+    pub async fn wait_for_instance_token(&self, token: &str, timeout: Duration) {
+        let mut policy = self.policy.subscribe();
+        let known = async { policy.wait_for(|policy| policy.instance_of_token(token).is_some()).await.is_ok() };
+        let _ = tiebeam_world::timeout(timeout, known).await;
     }
 
     /// Reads the rights with every change that was acknowledged before.

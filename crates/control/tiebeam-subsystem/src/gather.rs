@@ -10,6 +10,7 @@ use serde::de::DeserializeOwned;
 use tiebeam_admin::Problem;
 use tiebeam_api::UnansweredNode;
 use tiebeam_api::node_name::{AmbiguousName, NamedNode, find_node};
+use tiebeam_cluster::ConfinedEdges as _;
 use tiebeam_cluster::{Cluster, Member, PeerIdentity, RequestError, Service};
 
 /// How long a node may take to answer. A slower one is named as missing.
@@ -67,7 +68,8 @@ pub fn find(cluster: &Cluster, name_or_id: &str) -> Result<Option<Member>, Ambig
     Ok(members.into_iter().find(|member| Some(member.node.0) == id))
 }
 
-/// Sends each member its request, and yields the answers as they arrive.
+/// Sends each member its request, and yields the answers as they arrive. Leaves out the confined edges that take no part
+/// in the service.
 pub fn ask_each<Q, A>(
     cluster: &Cluster,
     service: Service,
@@ -82,12 +84,13 @@ where
         let cluster = cluster.clone();
         async move {
             match ask(&cluster, service, &member, &request).await {
-                Ok(answer) => Ok((member, answer)),
-                Err(reason) => Err(UnansweredNode { node: member.name, reason }),
+                Ok(answer) => Some(Ok((member, answer))),
+                Err(_) if cluster.is_confined(member.node) && !service.reaches_confined() => None,
+                Err(reason) => Some(Err(UnansweredNode { node: member.name, reason })),
             }
         }
     });
-    answers.buffer_unordered(CONCURRENCY_MAX).boxed()
+    answers.buffer_unordered(CONCURRENCY_MAX).filter_map(std::future::ready).boxed()
 }
 
 /// Sends a member a request.

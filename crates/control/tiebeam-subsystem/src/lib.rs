@@ -14,6 +14,7 @@
 mod aggregator;
 pub mod backup;
 mod check;
+mod command_runner;
 mod context;
 mod declared;
 pub mod drill;
@@ -30,6 +31,7 @@ mod unready;
 
 pub use aggregator::{EventAggregator, Occurrence};
 pub use check::{Check, CheckError, CheckScope, Checked, ClusterState};
+pub use command_runner::CommandRunner;
 pub use context::Context;
 pub use declared::inventory;
 pub use orchestrator_client::OrchestratorClient;

@@ -31,6 +31,13 @@ pub trait Subsystem: Send + Sync + 'static {
     /// Adds everything that runs in the background to `tree`.
     fn supervise(&mut self, tree: &Tree);
 
+    /// Returns whether the subsystem runs on a confined edge. There it can read only the keys of the node's own
+    /// instances, and use only the [services](tiebeam_cluster::Service::admits_confined) that are open to such edges.
+    /// Default: it doesn't.
+    fn runs_confined(&self) -> bool {
+        false
+    }
+
     /// Makes the subsystem begin no further request, neither of its own listener nor to others, and waits a limited time
     /// for the answers. The node calls this before it stops the tree. Default: it has no such requests.
     fn finish_answers(&self) -> BoxFuture<'_, ()> {

@@ -87,6 +87,10 @@ impl Export {
 }
 
 impl Subsystem for Export {
+    fn runs_confined(&self) -> bool {
+        true
+    }
+
     fn supervise(&mut self, tree: &Tree) {
         if let Some(spans) = self.spans.clone() {
             tree.branch(Branch::Foundation).child(task("traces", move || {

@@ -26,6 +26,10 @@ impl MetricService {
 }
 
 impl Subsystem for MetricService {
+    fn runs_confined(&self) -> bool {
+        true
+    }
+
     /// The node adds the child that takes samples, once the HTTP server exists whose metrics they are.
     fn supervise(&mut self, _: &Tree) {}
 

@@ -1,7 +1,5 @@
 //! The pages of the dashboard that list the metrics and draw them.
 
-mod charts;
-
 use std::time::Duration;
 
 use futures::FutureExt;
@@ -10,7 +8,7 @@ use tiebeam_admin::{Access, AccessRole};
 use tiebeam_api::operations::QueryMetric;
 use tiebeam_api::{MetricFunction, MetricKind, MetricQuery, MetricResult, MetricView, UnansweredNode};
 use tiebeam_dashboard::elements::{count, empty};
-use tiebeam_dashboard::{Address, Group, Page, PageError, Pages, View, link};
+use tiebeam_dashboard::{Address, Group, Page, PageError, Pages, View, link, metric_result};
 
 use crate::query::{NODE_LABEL, QueryError};
 use crate::telemetry::Telemetry;
@@ -38,7 +36,7 @@ pub(crate) fn pages(telemetry: &Telemetry) -> Pages {
     let for_metric = telemetry.clone();
     let list = Page::new("telemetry", VIEWER, move |_, at| list(for_list.clone(), at).boxed());
     let metric = Page::new("metric", VIEWER, move |_, at| metric(for_metric.clone(), at).boxed());
-    Pages::from_iter([list.in_navigation(Group::Nodes, "Metrics", Some('m')), metric])
+    Pages::from_iter([list.in_navigation(Group::Monitoring, "Metrics", Some('m')), metric])
 }
 
 async fn list(telemetry: Telemetry, at: &Address) -> Result<View, PageError> {
@@ -56,7 +54,7 @@ async fn list(telemetry: Telemetry, at: &Address) -> Result<View, PageError> {
     let charts = html! {
         (ranges(&telemetry, at, range))
         (gaps(&list.unanswered, warnings))
-        div.charts { @for ((title, _, function), result) in &results { (charts::draw(title, *function, range, result)) } }
+        div.charts { @for ((title, _, function), result) in &results { (metric_result::draw(title, *function, range, result)) } }
     };
     let filter = html! {
         form.filter {
@@ -110,8 +108,8 @@ async fn metric(telemetry: Telemetry, at: &Address) -> Result<View, PageError> {
         (ranges(&telemetry, at, range))
         (gaps(&result.unanswered, &result.warnings))
         @if result.cluster_wide { p.soft { "Several nodes report this for the whole cluster, so a sum takes the highest node." } }
-        div.charts.wide { (charts::draw(&query.function.to_string(), query.function, range, &result)) }
-        (charts::table(query.function, &result))
+        div.charts.wide { (metric_result::draw(&query.function.to_string(), query.function, range, &result)) }
+        (metric_result::table(query.function, &result))
     };
     Ok(View::of("telemetry", name).part("filter", form(at, &query, &result)).part("chart", chart))
 }

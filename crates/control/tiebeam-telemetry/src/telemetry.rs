@@ -8,6 +8,7 @@ use futures::{FutureExt, StreamExt};
 use serde::de::DeserializeOwned;
 use tiebeam_admin::ServerState;
 use tiebeam_api::{MetricList, MetricQuery, MetricResult, MetricView, UnansweredNode};
+use tiebeam_cluster::ConfinedEdges as _;
 use tiebeam_cluster::{Cluster, Member, Service};
 use tiebeam_subsystem::{Context, gather};
 
@@ -62,13 +63,26 @@ impl Telemetry {
             let plan = Plan::new(query.clone(), self.samples.interval())?;
             let from = query.from.as_deref();
             let now_ms = self.cluster.clock().now_ms();
+
             let mut merger = Merger::new(&plan);
+            let mut of_confined = Vec::new();
             let mut answers = self.ask::<QueryResponse>(from, &Request::Query(Box::new(plan.query.clone())))?;
             while let Some(answer) = answers.next().await {
                 match answer {
+                    Ok((member, response)) if from.is_none() && self.cluster.is_confined(member.node) => {
+                        of_confined.push((member.name, response));
+                    }
                     Ok((member, response)) => merger.add(member.name, response.map_err(QueryError::Invalid)?)?,
                     Err(node) if from.is_some() => return Err(QueryError::NoAnswer(node)),
                     Err(node) => merger.add_unanswered(node),
+                }
+            }
+
+            // Confined edges come last and fail alone, so that they can't push out the answers of other nodes.
+            for (node, response) in of_confined {
+                let added = response.map_err(QueryError::Invalid).and_then(|series| merger.add(node.clone(), series));
+                if let Err(error) = added {
+                    merger.add_unanswered(UnansweredNode { node, reason: error.to_string() });
                 }
             }
             merger.finish(now_ms, || self.similar(&query.name))

@@ -1,5 +1,6 @@
 use std::collections::BTreeMap;
 use std::fmt;
+use std::net::SocketAddr;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -43,6 +44,11 @@ impl Agent {
     /// Sets the URL of the node's HTTP API, which programs get as `TIEBEAM_NODE`.
     pub fn set_url(&self, url: &str) {
         self.0.host.url.get_or_init(|| url.replace("//0.0.0.0:", "//127.0.0.1:").replace("//[::]:", "//[::1]:"));
+    }
+
+    /// Sets the address at which that API listens, from which instances with rights get their `TIEBEAM_NODE`.
+    pub fn set_api_address(&self, address: SocketAddr) {
+        self.0.host.api_address.get_or_init(|| address);
     }
 
     /// Sets how the programs that are nodes get their identity and configuration.
@@ -114,6 +120,10 @@ impl Agent {
 }
 
 impl Subsystem for Agent {
+    fn runs_confined(&self) -> bool {
+        true
+    }
+
     fn supervise(&mut self, tree: &Tree) {
         self.serve_logs();
 
@@ -154,7 +164,7 @@ impl Subsystem for Agent {
     }
 
     fn measure(&self, scrape: &mut Scrape) {
-        let mut counts = BTreeMap::<_, u64>::new();
+        let mut counts = BTreeMap::<[String; 2], u64>::new();
         for InstanceReport { assignment, state, .. } in self.0.reports() {
             let state = match state {
                 InstanceState::Starting => "starting",
@@ -168,6 +178,9 @@ impl Subsystem for Agent {
         }
 
         let host = &self.0.host;
+        let assigned = counts.keys().map(|[deployment, _]| deployment.clone()).collect();
+        host.usage.measure(&assigned, scrape);
+
         let help = "Instances on this node: `starting`, `healthy`, `unhealthy`, `failed`, `not-upgraded`, `stopping`.";
         scrape.gauges("tiebeam_agent_instances", help, ["deployment", "state"], counts);
 

@@ -47,9 +47,9 @@ impl AssignmentFile {
 
     /// Replaces the file atomically. Only its owner may read it, since arguments and variables may be private.
     pub(crate) fn write(&self, dir: &Path) -> io::Result<()> {
-        // An earlier release would start a prefetch beside its predecessor.
+        // An earlier release would start a prefetch beside its predecessor. A command never starts after a restart.
         let mut started = self.clone();
-        started.assigned.retain(|assigned| !assigned.assignment.is_waiting);
+        started.assigned.retain(|assigned| !assigned.assignment.is_waiting && assigned.assignment.run().is_none());
 
         let new = dir.join(format!("{ASSIGNMENTS_FILE}.new"));
         let mut file = File::options().write(true).create(true).truncate(true).mode(0o600).open(&new)?;

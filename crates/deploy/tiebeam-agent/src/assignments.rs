@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tiebeam_deployments::{Assignment, Version, keys};
+use tiebeam_deployments::{Assignment, Version, command_spec, keys};
 use tiebeam_kv::{Keys, Kv, KvError};
 use tiebeam_subsystem::uninterrupted;
 use tiebeam_world::{blocking_io, sleep};
@@ -99,7 +99,10 @@ async fn read_new(kv: &Kv, key: &str, value: &[u8]) -> Result<Option<Assigned>, 
         tracing::debug!(%deployment, instance, version, "assignment is ignored: its version is no longer stored");
     }
     Ok(version.and_then(|pair| {
-        let spec = serde_json::from_slice::<Version>(&pair.value).inspect_err(unreadable).ok()?.spec;
+        let mut spec = serde_json::from_slice::<Version>(&pair.value).inspect_err(unreadable).ok()?.spec;
+        if let Some(command) = &assignment.terms.command {
+            spec = command_spec(&spec, &command.spec.command);
+        }
         Some(Assigned { assignment, spec, revision: pair.created.0 })
     }))
 }

@@ -12,13 +12,14 @@ use futures::{FutureExt as _, StreamExt as _};
 use tiebeam_actor::{ExitReason, Starter};
 use tiebeam_api::deployment::ContainerSpec;
 use tiebeam_deployments::Assignment;
-use tiebeam_docker::{Container, ContainerHandle, Docker, DockerError};
+use tiebeam_docker::{Container, ContainerExit, ContainerHandle, Docker, DockerError};
 use tiebeam_gateway::Backend;
 use tiebeam_world::sleep;
 
 use crate::host::{ContainerEngine, Host};
 use crate::instance::Instance;
-use crate::launch::{Launch, Started, backend};
+use crate::launch::{Launch, ReadExitStatus, Started, backend};
+use crate::usage::Reading;
 use crate::variables::Variables;
 
 /// The most processes and threads of a container, so that one can't use up those of the machine. The container can't
@@ -48,7 +49,7 @@ pub(crate) async fn launch(
     let running = instance.running();
     let handle = spec.handle();
     let output = handle.subscribe().map(|line| line.text).boxed();
-    let cpu_percent = cpu_percent(handle.clone());
+    let usage = usage(handle.clone());
 
     let start = move |starter: Starter| {
         async move {
@@ -73,12 +74,20 @@ pub(crate) async fn launch(
                 backend: address.map_or_else(Backend::none, |address| backend(&running.spec, address)),
                 listens_at: address.filter(|_| running.spec.tcp.is_some()),
                 code: None,
+                exit_status: Some(exit_status(handle)),
                 background: None,
             })
         }
         .boxed()
     };
-    Ok(Launch { start: Box::new(start), output, cpu_percent, observer: None })
+    Ok(Launch { start: Box::new(start), output, usage, observer: None })
+}
+
+fn exit_status(handle: ContainerHandle) -> ReadExitStatus {
+    Box::new(move || match handle.last_exit()? {
+        ContainerExit::Code(code) => code.try_into().ok(),
+        _ => None,
+    })
 }
 
 /// Pulls the image if necessary, and returns the name from which the container is created.
@@ -149,11 +158,17 @@ fn describe(instance: &Instance, container: &ContainerSpec, variables: &Variable
     for (name, value) in variables.environment() {
         spec = spec.env(name, value);
     }
+    if instance.spec.rights.is_some() {
+        spec = spec.machine_name(crate::token::MACHINE_NAME);
+    }
 
     for network in &container.networks {
         spec = spec.network(network);
     }
-    if container.networks.iter().any(|network| tiebeam_docker::ContainerSpec::has_aliases(network)) {
+    // Only an instance answers at the deployment's name, and passes the health check of its image.
+    if instance.is_command() {
+        spec = spec.without_health_check();
+    } else if container.networks.iter().any(|network| tiebeam_docker::ContainerSpec::has_aliases(network)) {
         spec = spec.alias(&instance.spec.name);
     }
     for (volume, path) in &container.volumes {
@@ -190,12 +205,12 @@ fn name(host: &Host, Assignment { deployment, instance, id, .. }: &Assignment) -
     format!("{deployment}-{instance}-{id}-{}", engine(host).owner)
 }
 
-fn cpu_percent(handle: ContainerHandle) -> BoxStream<'static, u32> {
+fn usage(handle: ContainerHandle) -> BoxStream<'static, Reading> {
     let next = async |handle: ContainerHandle| {
         sleep(CPU_PAUSE).await;
-        let cpus = handle.usage().await.map_or(0.0, |usage| usage.cpus);
+        let (cpus, memory_bytes) = handle.usage().await.map_or((0.0, 0), |usage| (usage.cpus, usage.memory_bytes));
         #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "the cast saturates")]
-        Some(((cpus * 100.0) as u32, handle))
+        Some((Reading { cpu_millis: (cpus * 1e3) as u64, memory_bytes }, handle))
     };
     stream::unfold(handle, next).boxed()
 }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use tiebeam_api::deployment::TimeSpan;
 use tiebeam_gateway::Endpoint;
 use tiebeam_world::{now, timeout};
 
@@ -25,12 +26,13 @@ const CLOSE_WAIT: Duration = Duration::from_secs(1);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Ends the registration, and waits for the running calls. Those without an end, such as WebSockets, get
-/// `stop_timeout`.
+/// `stop_timeout`. With `timeouts.drain`, all calls get that time instead.
 pub(crate) async fn finish_calls(instance: &Instance, endpoint: &mut Endpoint) {
     let stop_timeout = instance.stop_timeout();
     let blocks_successor = instance.assignment.is_exclusive || instance.spec.has_state();
     let transfer_wait = if blocks_successor { BLOCKING_TRANSFER_WAIT_MAX } else { TRANSFER_WAIT_MAX };
-    let mut drain = Drain { stop_timeout, transfer_wait, last_answer: Duration::ZERO };
+    let limit = instance.running().spec.timeouts.drain.map(TimeSpan::duration);
+    let mut drain = Drain { limit, stop_timeout, transfer_wait, last_answer: Duration::ZERO };
 
     let began = now();
     while timeout(POLL_INTERVAL, endpoint.drain()).await.is_err() {
@@ -51,6 +53,8 @@ pub(crate) async fn finish_calls(instance: &Instance, endpoint: &mut Endpoint) {
 
 /// Decides how long a stop waits. Its times count from the beginning of the stop.
 struct Drain {
+    /// The deployment's own choice, which replaces all other times.
+    limit: Option<Duration>,
     stop_timeout: Duration,
     transfer_wait: Duration,
     /// An answer that begins late needs its time too.
@@ -68,6 +72,10 @@ struct Calls {
 
 impl Drain {
     fn continues(&mut self, waited: Duration, calls: Calls) -> bool {
+        if let Some(limit) = self.limit {
+            return waited < limit;
+        }
+
         if calls.unanswered > calls.uploads && waited < ANSWER_WAIT_MAX {
             self.last_answer = waited;
             return true;
@@ -90,7 +98,7 @@ mod tests {
     /// Returns the second at which calls that never end are cut.
     fn cut_at(calls: Calls, stop_timeout_s: u64, transfer_wait: Duration) -> u64 {
         let stop_timeout = Duration::from_secs(stop_timeout_s);
-        let mut drain = Drain { stop_timeout, transfer_wait, last_answer: Duration::ZERO };
+        let mut drain = Drain { limit: None, stop_timeout, transfer_wait, last_answer: Duration::ZERO };
         (0..10_000).find(|second| !drain.continues(Duration::from_secs(*second), calls)).unwrap()
     }
 
@@ -100,6 +108,17 @@ mod tests {
             assert_eq!(cut_at(transfer, 10, TRANSFER_WAIT_MAX), 300);
             assert_eq!(cut_at(transfer, 10, BLOCKING_TRANSFER_WAIT_MAX), 30);
             assert_eq!(cut_at(transfer, 400, TRANSFER_WAIT_MAX), 400);
+        }
+    }
+
+    #[test]
+    fn drain_time_of_the_deployment_holds_for_each_kind_of_call() {
+        let limit = Some(Duration::from_secs(45));
+        let stop_timeout = Duration::from_secs(10);
+        for calls in [WEB_SOCKET, SLOW_CALL, UPLOAD, DOWNLOAD] {
+            let mut drain =
+                Drain { limit, stop_timeout, transfer_wait: TRANSFER_WAIT_MAX, last_answer: Duration::ZERO };
+            assert_eq!([44, 45].map(|second| drain.continues(Duration::from_secs(second), calls)), [true, false]);
         }
     }
 

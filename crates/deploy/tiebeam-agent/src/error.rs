@@ -4,6 +4,7 @@ use std::io;
 use std::time::Duration;
 
 use tiebeam_actor::ExitReason;
+use tiebeam_api::deployment::TimeSpan;
 use tiebeam_cluster::leases::LeaseError;
 use tiebeam_deployments::NotAllowed;
 #[cfg(feature = "docker")]
@@ -33,6 +34,22 @@ pub(crate) enum RunError {
     LeaseLost,
     #[error("it needs more memory than resources.memory allows: {0}")]
     OutOfMemory(Box<Self>),
+    /// A command has ended by itself, with any status.
+    #[error("{reason}")]
+    Exited { status: i32, reason: ExitReason },
+    #[error("it hasn't ended within its timeout of {0}")]
+    TimedOut(TimeSpan),
+}
+
+impl RunError {
+    /// Returns the status of a command that has ended by itself.
+    pub(crate) fn exit_status(&self) -> Option<i32> {
+        match self {
+            Self::Exited { status, .. } => Some(*status),
+            Self::OutOfMemory(cause) => cause.exit_status(),
+            _ => None,
+        }
+    }
 }
 
 /// An instance has failed its checks for all of `update.timeout`.
@@ -58,6 +75,8 @@ pub(crate) enum PrepareError {
     Lease(LeaseError),
     #[error("secret {name}: {}", error_chain(.error))]
     Secret { name: String, error: Box<SettingsError> },
+    #[error("its token can't be made, because the node can't keep the seed of tokens in its data directory: {error}")]
+    TokenSeed { error: io::Error },
     #[error(transparent)]
     UnsetVariable(#[from] UnsetVariable),
     #[error("its files can't be prepared: {}", error_chain(.error))]

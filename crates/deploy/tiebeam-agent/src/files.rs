@@ -17,7 +17,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::{StreamExt as _, stream};
-use tiebeam_files::{FileStore, FilesError, Manifest, PARTS_IN_FLIGHT_MAX, StoredArchive};
+use tiebeam_cluster::Cluster;
+use tiebeam_cluster::ConfinedEdges as _;
+use tiebeam_files::{FileStore, FilesError, Manifest, PARTS_IN_FLIGHT_MAX, StoredArchive, read_through_core};
 use tiebeam_world::{blocking_io, lock, now, sleep};
 
 use crate::disk::{create_readable_dir, remove_dir, write_private};
@@ -181,7 +183,8 @@ async fn download(instance: &Instance, root: &Path, sha256: &str) -> io::Result<
     let count = archive.manifest().parts().len();
     let missing: Vec<usize> = (0..count).filter(|index| cached.get(*index) != Some(&true)).collect();
     let intact = count - missing.len();
-    let downloads = stream::iter(missing).map(|index| download_part(&store, &archive, root, index));
+    let cluster = &instance.host.context.cluster;
+    let downloads = stream::iter(missing).map(|index| download_part(cluster, &store, &archive, root, index));
     let mut downloads = downloads.buffer_unordered(PARTS_IN_FLIGHT_MAX);
     for saved in intact..count {
         instance.set_preparing(Some(format!("downloading its files: {}%", saved * 10 / count * 10)));
@@ -190,8 +193,18 @@ async fn download(instance: &Instance, root: &Path, sha256: &str) -> io::Result<
     Ok(count)
 }
 
-async fn download_part(store: &FileStore, archive: &StoredArchive, root: &Path, index: usize) -> io::Result<()> {
-    let part = retry(|| store.read(archive, index)).await?;
+async fn download_part(
+    cluster: &Cluster,
+    store: &FileStore,
+    archive: &StoredArchive,
+    root: &Path,
+    index: usize,
+) -> io::Result<()> {
+    let part = if cluster.is_confined(cluster.node()) {
+        retry(|| read_through_core(cluster, archive.manifest(), index)).await?
+    } else {
+        retry(|| store.read(archive, index)).await?
+    };
     save(root.join(index.to_string()), part).await
 }
 

@@ -1,4 +1,5 @@
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::atomic::AtomicU64;
 use std::sync::{Mutex, OnceLock};
@@ -7,7 +8,8 @@ use std::time::Duration;
 use tiebeam_deployments::{Allowed, AssignmentId};
 use tiebeam_durable::DurableActors;
 use tiebeam_gateway::Gateway;
-use tiebeam_resources::process;
+use tiebeam_resources::process::{self, ProgramUsage};
+use tiebeam_rights::InstanceTokenSeed;
 use tiebeam_sdk_host::Engines;
 use tiebeam_subsystem::Context;
 use tiebeam_topics::Topics;
@@ -21,9 +23,10 @@ use crate::log_files::LogFiles;
 use crate::logs::Logs;
 use crate::marks::Marks;
 use crate::section::ServicesSection;
+use crate::usage::Usage;
 
 /// How long one reading of all processes serves the instances.
-const CPU_TIMES_AGE_MAX: Duration = Duration::from_millis(500);
+const PROCESSES_AGE_MAX: Duration = Duration::from_millis(500);
 
 /// The parts of a node's configuration that its agent needs, beside its own section.
 #[derive(Clone, Debug)]
@@ -57,11 +60,11 @@ pub(crate) struct ContainerEngine {
     pub(crate) owner: String,
 }
 
-/// How long each process group had computed at one moment.
+/// The last reading of all processes.
 #[derive(Default)]
-struct CpuTimes {
+struct Processes {
     read_at: Instant,
-    by_group: BTreeMap<u32, Duration>,
+    by_group: BTreeMap<u32, ProgramUsage>,
 }
 
 /// The state that the agent's processes and all instances share. It outlives each of them.
@@ -73,6 +76,10 @@ pub(crate) struct Host {
     pub(crate) started_at_ms: i64,
     /// Where programs reach the node's HTTP API.
     pub(crate) url: OnceLock<String>,
+    /// The address at which that API listens.
+    pub(crate) api_address: OnceLock<SocketAddr>,
+    /// Read when the first instance with rights starts.
+    pub(crate) token_seed: tokio::sync::OnceCell<InstanceTokenSeed>,
     /// The node's assignments; `None` until the cores or the file have said so.
     pub(crate) assignments: watch::Sender<Option<AssignmentFile>>,
     /// Signals that the state of an instance or of the node has changed.
@@ -95,7 +102,8 @@ pub(crate) struct Host {
     pub(crate) sweep: tokio::sync::Mutex<()>,
     #[cfg(feature = "wasm")]
     pub(crate) modules: crate::modules::Modules,
-    cpu_times: tokio::sync::Mutex<CpuTimes>,
+    pub(crate) usage: Usage,
+    processes: tokio::sync::Mutex<Processes>,
 }
 
 impl Host {
@@ -112,6 +120,8 @@ impl Host {
             node,
             started_at_ms,
             url: OnceLock::new(),
+            api_address: OnceLock::new(),
+            token_seed: tokio::sync::OnceCell::new(),
             assignments: watch::Sender::default(),
             changes: watch::Sender::default(),
             logs: Mutex::new(Logs::new(started_at_ms)),
@@ -125,7 +135,8 @@ impl Host {
             sweep: tokio::sync::Mutex::default(),
             #[cfg(feature = "wasm")]
             modules: crate::modules::Modules::default(),
-            cpu_times: tokio::sync::Mutex::default(),
+            usage: Usage::default(),
+            processes: tokio::sync::Mutex::default(),
         }
     }
 
@@ -150,13 +161,13 @@ impl Host {
         }
     }
 
-    /// Returns how long a process group has computed, and when that was read.
-    pub(crate) async fn cpu_time(&self, group: u32) -> Option<(Instant, Duration)> {
-        let mut times = self.cpu_times.lock().await;
-        if tiebeam_world::now().since(times.read_at) > CPU_TIMES_AGE_MAX {
-            let by_group = tiebeam_world::blocking(process::group_cpu_times).await.ok()?;
-            *times = CpuTimes { read_at: tiebeam_world::now(), by_group };
+    /// Returns what the program with this process group uses, and when that was read.
+    pub(crate) async fn program_usage(&self, group: u32) -> Option<(Instant, ProgramUsage)> {
+        let mut processes = self.processes.lock().await;
+        if tiebeam_world::now().since(processes.read_at) > PROCESSES_AGE_MAX {
+            let by_group = tiebeam_world::blocking(process::program_usages).await.ok()?;
+            *processes = Processes { read_at: tiebeam_world::now(), by_group };
         }
-        Some((times.read_at, *times.by_group.get(&group)?))
+        Some((processes.read_at, *processes.by_group.get(&group)?))
     }
 }

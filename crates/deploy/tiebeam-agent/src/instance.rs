@@ -1,11 +1,13 @@
 use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use tiebeam_api::deployment::ServiceSpec;
-use tiebeam_deployments::{Assignment, InstanceDetails, InstanceReport, InstanceState, Load};
+use tiebeam_deployments::{
+    Assignment, CommandReport, InstanceDetails, InstanceReport, InstanceState, Load, RunOutcome, TokenReport,
+};
 use tiebeam_secrets::Redactor;
 use tiebeam_subsystem::Occurrence;
 use tiebeam_wire::Instant;
@@ -45,15 +47,28 @@ pub(crate) struct Instance {
     pub(crate) finishing_calls: tokio::sync::Mutex<()>,
     /// The values that were read last, by variable. They serve restarts while the cores are away.
     pub(crate) secrets: Mutex<BTreeMap<String, String>>,
+    /// Describes its token from the first start on, if it has rights.
+    pub(crate) token: OnceLock<TokenReport>,
     /// Set once a start has taken over from its predecessor. Restarts then need no cores.
     pub(crate) has_taken_state: AtomicBool,
     /// The id of the last version that was healthy.
     pub(crate) healthy_version: Mutex<Option<(u64, u64)>>,
     pub(crate) crashes: Mutex<Crashes>,
+    /// Unused unless it runs a command.
+    pub(crate) command: CommandProgress,
+    /// The number of lines that it has added to the log.
+    lines: AtomicU64,
     created_at: Instant,
     /// How long a successor would take to be healthy, judging by its own first start.
     start_time: OnceLock<Duration>,
     report: Mutex<InstanceReport>,
+}
+
+/// How far the command of an [`Instance`] has got.
+#[derive(Default)]
+pub(crate) struct CommandProgress {
+    pub(crate) has_begun: AtomicBool,
+    pub(crate) outcome: OnceLock<RunOutcome>,
 }
 
 /// The versions of an [`Instance`]. They differ only for a module, whose assignment may get another one.
@@ -107,9 +122,12 @@ impl Instance {
             run_lock: Arc::default(),
             finishing_calls: tokio::sync::Mutex::default(),
             secrets: Mutex::default(),
+            token: OnceLock::new(),
             has_taken_state: AtomicBool::new(false),
             healthy_version: Mutex::default(),
             crashes: Mutex::default(),
+            command: CommandProgress::default(),
+            lines: AtomicU64::new(0),
             created_at: now(),
             start_time: OnceLock::new(),
             report,
@@ -140,6 +158,11 @@ impl Instance {
 
     pub(crate) fn stop_timeout(&self) -> Duration {
         self.running().spec.update.stop_timeout.duration()
+    }
+
+    /// Returns whether it runs a command once, instead of serving.
+    pub(crate) const fn is_command(&self) -> bool {
+        self.assignment.terms.command.is_some()
     }
 
     /// Returns whether it is moved, added or restarted with a version that has run before.
@@ -211,6 +234,23 @@ impl Instance {
             report.state = InstanceState::Starting;
         }
         report
+    }
+
+    /// Returns `None` unless it runs a command.
+    pub(crate) fn command_report(&self) -> Option<CommandReport> {
+        let run = self.assignment.run()?.to_owned();
+        let details = lock(&self.report).details.clone();
+        let outcome = self.command.outcome.get().cloned();
+        let lines = if outcome.is_some() { self.lines.load(Ordering::Relaxed) } else { 0 };
+        Some(CommandReport {
+            assignment: self.assignment.id,
+            deployment: self.assignment.deployment.clone(),
+            run,
+            preparing: details.preparing,
+            image_digest: details.image_digest,
+            outcome,
+            lines,
+        })
     }
 
     pub(crate) fn set_state(&self, mut state: InstanceState) {
@@ -296,8 +336,9 @@ impl Instance {
 
     /// Logs an event of its life cycle, both in the node's log and among its own output.
     pub(crate) fn note(&self, event: &str) {
-        tracing::info!(instance = %self, version = self.running().assignment.version, "instance {event}");
-        self.log(&format!("tiebeam: instance {event}"));
+        let subject = if self.is_command() { "command" } else { "instance" };
+        tracing::info!(instance = %self, version = self.running().assignment.version, "{subject} {event}");
+        self.log(&format!("tiebeam: {subject} {event}"));
     }
 
     /// Keeps a line whose secrets are already hidden.
@@ -306,6 +347,7 @@ impl Instance {
     }
 
     pub(crate) fn log_as(&self, version: &Assigned, line: &str) {
+        self.lines.fetch_add(1, Ordering::Relaxed);
         lock(&self.host.logs).push(&version.assignment, version.revision, tiebeam_world::wall_clock_ms(), line);
     }
 
@@ -316,10 +358,13 @@ impl Instance {
     }
 }
 
-/// Writes such as `resize/0`.
+/// Writes such as `resize/0`, or `resize/pre-deploy.2` for a command.
 impl fmt::Display for Instance {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}/{}", self.assignment.deployment, self.assignment.instance)
+        match self.assignment.run() {
+            Some(run) => write!(f, "{}/{run}", self.assignment.deployment),
+            None => write!(f, "{}/{}", self.assignment.deployment, self.assignment.instance),
+        }
     }
 }
 

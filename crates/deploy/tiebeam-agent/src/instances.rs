@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use tiebeam_actor::{ChildError, ChildSpec};
-use tiebeam_deployments::{Assignment, AssignmentId, InstanceReport};
+use tiebeam_deployments::{Assignment, AssignmentId, CommandReport, InstanceReport};
 use tiebeam_subsystem::{Subtree, uninterrupted};
 use tiebeam_world::{lock, timeout};
 
@@ -47,7 +47,11 @@ impl Instances {
     }
 
     pub(crate) fn reports(&self) -> Vec<InstanceReport> {
-        self.all().iter().map(|instance| instance.report()).collect()
+        self.all().iter().filter(|instance| !instance.is_command()).map(|instance| instance.report()).collect()
+    }
+
+    pub(crate) fn command_reports(&self) -> Vec<CommandReport> {
+        self.all().iter().filter_map(|instance| instance.command_report()).collect()
     }
 
     pub(crate) fn prefetch_reports(&self) -> Vec<InstanceReport> {
@@ -97,7 +101,9 @@ impl Instances {
         let Some((wanted, new)) = self.compare() else { return Ok(()) };
 
         for instance in self.all() {
-            if instance.phase() == Phase::Stopped {
+            // A command that the node's stop has ended stays in the reports, so that the orchestrator learns of that.
+            let is_unreported = instance.is_command() && wanted.contains(&instance.assignment.id);
+            if instance.phase() == Phase::Stopped && !is_unreported {
                 self.remove(branch, &instance).await?;
             } else if !wanted.contains(&instance.assignment.id) {
                 if instance.phase() < Phase::Stopping {

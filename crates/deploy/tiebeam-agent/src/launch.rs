@@ -16,6 +16,7 @@ use crate::code::OfferedCode;
 use crate::error::PrepareError;
 use crate::handover;
 use crate::instance::Instance;
+use crate::usage::Reading;
 use crate::variables::Variables;
 
 /// One start of an instance, prepared.
@@ -23,13 +24,15 @@ pub(crate) struct Launch {
     pub(crate) start: Start,
     /// The lines that it writes, also during its start.
     pub(crate) output: BoxStream<'static, String>,
-    /// Its use of the processor in percent of one core, whenever that was measured.
-    pub(crate) cpu_percent: BoxStream<'static, u32>,
+    /// Its use of the processor and of memory, whenever that was measured.
+    pub(crate) usage: BoxStream<'static, Reading>,
     /// Shows whether the process of a program still exists.
     pub(crate) observer: Option<PortObserver>,
 }
 
 pub(crate) type Start = Box<dyn FnOnce(Starter) -> BoxFuture<'static, Result<Started, ExitReason>> + Send>;
+
+pub(crate) type ReadExitStatus = Box<dyn Fn() -> Option<i32> + Send + Sync>;
 
 /// An instance that runs.
 pub(crate) struct Started {
@@ -40,6 +43,8 @@ pub(crate) struct Started {
     pub(crate) listens_at: Option<SocketAddr>,
     /// The durable actors and workflows of a program.
     pub(crate) code: Option<OfferedCode>,
+    /// Reads the status of a program or a container once it has ended. A signal appears as 128 plus its number.
+    pub(crate) exit_status: Option<ReadExitStatus>,
     /// Work that lasts as long as the instance, such as the upgrades of a module.
     #[expect(dead_code, reason = "dropping it ends the work")]
     pub(crate) background: Option<TaskGuard>,
@@ -58,13 +63,13 @@ impl Launch {
             async move {
                 let pid = handover::start(&instance, starter, &offer, args).await?;
                 let backend = instance.host.clients.gateway.actor_backend(&offer, pid);
-                Ok(Started { pid, backend, listens_at: None, code: None, background: None })
+                Ok(Started { pid, backend, listens_at: None, code: None, exit_status: None, background: None })
             }
             .boxed()
         };
         let output = stream::empty().boxed();
-        let cpu_percent = stream::empty().boxed();
-        Ok(Self { start: Box::new(start), output, cpu_percent, observer: None })
+        let usage = stream::empty().boxed();
+        Ok(Self { start: Box::new(start), output, usage, observer: None })
     }
 }
 

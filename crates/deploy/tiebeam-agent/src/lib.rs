@@ -15,6 +15,8 @@
 //! - An exclusive instance starts only under its lease, and is killed when the lease is lost; a program even if the
 //!   node is frozen. The lease is released only after the instance has ended.
 //! - The instance of a module takes a new version while it runs. If that fails, it goes on with the one before.
+//! - An instance with rights has one token for its whole life, which is hidden like a secret.
+//! - A command runs as an instance does, but at most once, and only in the incarnation of the node that was given it.
 //! - Secrets stay in memory, and are hidden in the output of instances and in the reasons why they fail.
 
 mod account;
@@ -24,6 +26,7 @@ mod assignments;
 mod cgroup;
 mod check;
 mod code;
+mod command;
 #[cfg(feature = "docker")]
 mod containers;
 mod crashes;
@@ -58,6 +61,8 @@ mod run;
 mod runner;
 mod section;
 mod successors;
+mod token;
+mod usage;
 mod variables;
 
 pub use agent::Agent;
@@ -65,3 +70,4 @@ pub use assignment_file::ASSIGNMENTS_FILE;
 pub use host::{Clients, NodeDescription};
 pub use hosted::{NodeFiles, NodeTemplate};
 pub use section::ServicesSection;
+pub use token::TOKEN_SEED_FILE;

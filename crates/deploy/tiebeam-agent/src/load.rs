@@ -12,6 +12,7 @@ use tiebeam_gateway::Endpoint;
 use tiebeam_world::{lock, now, sleep};
 
 use crate::instance::Instance;
+use crate::usage::Reading;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 
@@ -38,9 +39,16 @@ pub(crate) async fn of_endpoint(instance: &Instance, endpoint: &Mutex<Endpoint>)
     }
 }
 
-pub(crate) async fn of_cpu(instance: &Instance, mut readings: BoxStream<'static, u32>) {
-    while let Some(percent) = readings.next().await {
-        instance.update_load(|load| load.cpu_percent = percent);
+/// Passes the readings of a program or a container to its load and to the node's metrics.
+pub(crate) async fn of_usage(instance: &Instance, mut readings: BoxStream<'static, Reading>) {
+    let recorder = instance.host.usage.recorder(&instance.assignment.deployment, instance.assignment.id);
+    let mut read_at = now();
+    while let Some(reading) = readings.next().await {
+        let at = now();
+        recorder.record(reading, at.since(read_at));
+        read_at = at;
+
+        instance.update_load(|load| load.cpu_percent = u32::try_from(reading.cpu_millis / 10).unwrap_or(u32::MAX));
     }
 }
 

@@ -10,6 +10,15 @@ const BYTES_MAX: usize = 256 * 1024;
 /// The longest line of output, in bytes. The rest is cut off.
 const LINE_BYTES_MAX: usize = 4096;
 
+/// The limits of the output of all commands of one version. The oldest lines are dropped.
+const COMMAND_LINES_MAX: usize = 10_000;
+/// The size of that output. The oldest lines are dropped.
+const COMMAND_BYTES_MAX: usize = 1024 * 1024;
+
+/// Stands for all commands in the key of a buffer. With a buffer for each run, a schedule would displace the output of
+/// quiet instances.
+const COMMANDS: u32 = u32::MAX;
+
 /// The most buffers. The one that was written least recently is dropped.
 const BUFFERS_MAX: usize = 256;
 
@@ -44,18 +53,22 @@ impl Logs {
             instance: assignment.instance,
             version: assignment.version,
             text,
+            run: assignment.run().map(str::to_owned),
         };
-        self.insert((assignment.deployment.clone(), assignment.instance, revision), line);
+        let writer = if line.run.is_some() { COMMANDS } else { assignment.instance };
+        self.insert((assignment.deployment.clone(), writer, revision), line);
     }
 
     /// Adds a line that already has its number.
     pub(crate) fn insert(&mut self, key: BufferKey, line: LogLine) {
         self.sequence = self.sequence.max(line.sequence);
+        let (lines_max, bytes_max) =
+            if line.run.is_some() { (COMMAND_LINES_MAX, COMMAND_BYTES_MAX) } else { (LINES_MAX, BYTES_MAX) };
         let buffer = self.buffers.entry(key).or_default();
         buffer.bytes += line.text.len();
         buffer.lines.push_back(line);
 
-        while buffer.lines.len() > LINES_MAX || buffer.bytes > BYTES_MAX {
+        while buffer.lines.len() > lines_max || buffer.bytes > bytes_max {
             buffer.bytes -= buffer.lines.pop_front().map_or(0, |line| line.text.len());
         }
 
@@ -87,7 +100,12 @@ impl Logs {
                 && request.instance.is_none_or(|wanted| wanted == *instance)
         });
         let lines = buffers.flat_map(|(_, buffer)| &buffer.lines);
-        let mut lines: Vec<_> = lines.filter(|line| request.after.is_none_or(|after| line.sequence > after)).collect();
+        let is_wanted = |line: &&LogLine| {
+            request.after.is_none_or(|after| line.sequence > after)
+                && request.version.is_none_or(|version| line.version == version)
+                && (request.run.is_none() || line.run == request.run)
+        };
+        let mut lines: Vec<_> = lines.filter(is_wanted).collect();
         lines.sort_by_key(|line| line.sequence);
 
         let limit = request.limit.min(LOG_LINES_MAX) as usize;
@@ -102,7 +120,8 @@ mod tests {
     use crate::assignment_file::tests::assignment;
 
     fn texts(logs: &Logs, instance: Option<u32>, after: Option<u64>, limit: u32) -> Vec<String> {
-        let request = LogRequest { deployment: "resize".to_owned(), created: 5, instance, after, limit };
+        let request =
+            LogRequest { deployment: "resize".to_owned(), created: 5, instance, after, limit, ..LogRequest::default() };
         logs.read(&request).into_iter().map(|line| line.text).collect()
     }
 
@@ -116,6 +135,37 @@ mod tests {
         assert_eq!(texts(&logs, None, None, 3), ["b", "c", "d"]);
         assert_eq!(texts(&logs, None, Some(1), 2), ["b", "c"]);
         assert_eq!(texts(&logs, Some(1), None, 9), ["a", "c"]);
+    }
+
+    fn command(run: &str) -> Assignment {
+        let mut assignment = assignment(0);
+        let command = serde_json::json!({ "run": run, "spec": { "command": ["a"] }, "incarnation": 1 });
+        assignment.terms.command = Some(serde_json::from_value(command).unwrap());
+        assignment
+    }
+
+    #[test]
+    fn version_or_run_is_selected_before_the_limit_applies() {
+        let mut logs = Logs::new(0);
+        logs.push(&Assignment { version: 3, ..assignment(0) }, 6, 0, "broken");
+        logs.push(&command("first"), 5, 0, "of the first run");
+        logs.push(&command("second"), 5, 0, "of the second run");
+        logs.push(&assignment(0), 5, 0, "serving");
+
+        let last = LogRequest { deployment: "resize".to_owned(), limit: 1, ..LogRequest::default() };
+        assert_eq!(logs.read(&LogRequest { version: Some(3), ..last.clone() })[0].text, "broken");
+        assert_eq!(logs.read(&LogRequest { run: Some("first".to_owned()), ..last })[0].text, "of the first run");
+    }
+
+    #[test]
+    fn many_runs_displace_no_output_of_an_instance() {
+        let mut logs = Logs::new(0);
+        logs.push(&assignment(0), 5, 0, "quiet");
+        for number in 0..=COMMAND_LINES_MAX {
+            logs.push(&command(&number.to_string()), 5, 0, "done");
+        }
+        assert_eq!(texts(&logs, Some(0), None, 9), ["quiet"]);
+        assert_eq!(logs.lines_after(&("resize".to_owned(), COMMANDS, 5), 0).len(), COMMAND_LINES_MAX);
     }
 
     #[test]

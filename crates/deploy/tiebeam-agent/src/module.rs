@@ -40,14 +40,14 @@ pub(crate) async fn launch(
             let upgrader = Upgrader::new(instance, group, release, args, backend.clone()).await?;
             let upgrades = Box::pin(upgrader.run()).in_current_span();
             let background = Some(tiebeam_world::spawn("agent.module", upgrades).into_guard());
-            Ok(Started { pid, backend, listens_at: None, code: None, background })
+            Ok(Started { pid, backend, listens_at: None, code: None, exit_status: None, background })
         }
         .boxed()
     };
 
     let output = stream::empty().boxed();
-    let cpu_percent = stream::empty().boxed();
-    Ok(Launch { start: Box::new(start), output, cpu_percent, observer: None })
+    let usage = stream::empty().boxed();
+    Ok(Launch { start: Box::new(start), output, usage, observer: None })
 }
 
 /// Notes that `version` would be to blame if the first actor ended now.

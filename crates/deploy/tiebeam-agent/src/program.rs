@@ -1,6 +1,7 @@
 //! Runs an instance as a program behind a port.
 
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::os::unix::process::ExitStatusExt as _;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,14 +18,18 @@ use crate::code;
 use crate::error::PrepareError;
 use crate::host::Host;
 use crate::instance::Instance;
-use crate::launch::{self, Launch, Started};
+use crate::launch::{self, Launch, ReadExitStatus, Started};
 use crate::program_setup::ProgramSetup;
+use crate::usage::Reading;
 use crate::variables::Variables;
 
 /// The variables that a program inherits. Others may hold the node's cookie or keys.
 const INHERITED: [&str; 7] = ["PATH", "HOME", "USER", "LANG", "LC_ALL", "TZ", "TMPDIR"];
 
 const CPU_INTERVAL: Duration = Duration::from_secs(1);
+
+/// How long the last output of a command is read. A busy node needs seconds for a pipe that is full of short lines.
+const COMMAND_DRAIN_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// `deadline` is that of the lease of an exclusive instance.
 pub(crate) fn launch(
@@ -44,10 +49,14 @@ pub(crate) fn launch(
     if let Some(deadline) = deadline {
         config = config.kill_at(deadline);
     }
+    if instance.is_command() {
+        config = config.drain_timeout(COMMAND_DRAIN_TIMEOUT);
+    }
 
     let server = listens_at.map(|address| launch::backend(&instance.spec, address));
     let takes_calls = instance.spec.serves_messages();
     let starting = Arc::clone(instance);
+    let exit_status = Some(exit_status(observer.clone()));
     let start = move |starter: Starter| {
         async move {
             let port = starter.spawn::<Port>(config).await?;
@@ -61,13 +70,13 @@ pub(crate) fn launch(
                 None if takes_calls => calls(port.clone()),
                 None => Backend::none(),
             };
-            Ok(Started { pid: port.pid(), backend, listens_at, code, background: None })
+            Ok(Started { pid: port.pid(), backend, listens_at, code, exit_status, background: None })
         }
         .boxed()
     };
 
-    let cpu_percent = cpu_percent(Arc::clone(&instance.host), observer.clone());
-    Ok(Launch { start: Box::new(start), output: output(observer.clone()), cpu_percent, observer: Some(observer) })
+    let usage = usage(Arc::clone(&instance.host), observer.clone());
+    Ok(Launch { start: Box::new(start), output: output(observer.clone()), usage, observer: Some(observer) })
 }
 
 fn config(
@@ -137,21 +146,36 @@ fn calls(port: Addr<Port>) -> Backend {
     })
 }
 
+fn exit_status(observer: PortObserver) -> ReadExitStatus {
+    Box::new(move || {
+        let status = observer.status().last_exit?;
+        status.code().or_else(|| status.signal().map(|signal| 128 + signal))
+    })
+}
+
 fn output(observer: PortObserver) -> BoxStream<'static, String> {
     let batches = stream::unfold((observer, 0), async |(observer, after)| {
         let lines = observer.wait_for_lines_after(after).await;
         let last = lines.last()?.number;
-        Some((stream::iter(lines), (observer, last)))
+
+        let dropped = lines.first()?.number - after - 1;
+        let gap = (dropped > 0).then(|| format!("tiebeam: {dropped} lines came too quickly, and were dropped"));
+        let texts = gap.into_iter().chain(lines.into_iter().map(|line| line.text));
+        Some((stream::iter(texts), (observer, last)))
     });
-    batches.flatten().map(|line| line.text).boxed()
+    batches.flatten().boxed()
 }
 
-fn cpu_percent(host: Arc<Host>, observer: PortObserver) -> BoxStream<'static, u32> {
+fn usage(host: Arc<Host>, observer: PortObserver) -> BoxStream<'static, Reading> {
     let next = async |(host, observer, mut meter): (Arc<Host>, PortObserver, CpuMeter)| {
         tiebeam_world::sleep(CPU_INTERVAL).await;
-        let reading = host.cpu_time(observer.status().os_pid?).await;
-        let millis = reading.map_or(0, |(at, cpu_time)| meter.update(at, cpu_time));
-        Some((u32::try_from(millis / 10).unwrap_or(u32::MAX), (host, observer, meter)))
+        let reading = match host.program_usage(observer.status().os_pid?).await {
+            Some((at, used)) => {
+                Reading { cpu_millis: meter.update(at, used.cpu_time), memory_bytes: used.memory_bytes }
+            }
+            None => Reading::default(),
+        };
+        Some((reading, (host, observer, meter)))
     };
     stream::unfold((host, observer, CpuMeter::default()), next).boxed()
 }

@@ -50,8 +50,10 @@ async fn send_once(instances: &Instances, client: &OrchestratorClient) -> Result
         usage: Resources { cpu_millis: usage.cpu_millis, memory_bytes: usage.memory_bytes },
         overload: resources.admit().err().map(|overloaded| overloaded.to_string()),
         is_draining: instances.is_draining.load(Ordering::Relaxed),
+        tokens: instances.all().iter().filter_map(|instance| instance.token.get().cloned()).collect(),
         instances: instances.reports(),
         prefetches: instances.prefetch_reports(),
+        commands: instances.command_reports(),
     };
 
     let body = serde_json::to_vec(&Request::Report(Box::new(report))).map_err(|error| error.to_string())?;
@@ -79,6 +81,7 @@ fn profile(host: &Host) -> NodeProfile {
         allowed: host.allowed(),
         tables: NodeProfile::known_tables(),
         can_prefetch: true,
+        can_run_commands: true,
         has_docker: !section.allow_images.is_empty() && has_socket(),
     }
 }

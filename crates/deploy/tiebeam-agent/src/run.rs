@@ -7,11 +7,11 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures::StreamExt as _;
-use futures::future::join;
+use futures::future::{Either, join};
 use futures::stream::BoxStream;
 use rustix::process::Signal;
 use tiebeam_actor::{ExitReason, Pid, Starter, Supervisor};
-use tiebeam_api::deployment::{ServiceSpec, Workload};
+use tiebeam_api::deployment::{ServiceSpec, TimeSpan, Workload};
 use tiebeam_cluster::Lease;
 use tiebeam_cluster::leases::LeaseError;
 use tiebeam_deployments::{Assignment, InstanceState, Load, Version, keys};
@@ -28,8 +28,9 @@ use crate::instance::{Instance, Phase};
 use crate::launch::{Launch, Start, Started};
 use crate::probe::Probe;
 use crate::program_setup::ProgramSetup;
+use crate::usage::Reading;
 use crate::variables::Variables;
-use crate::{drain, handover, load, program};
+use crate::{drain, handover, load, program, token};
 
 /// How long a run waits for the last output, which often says why the instance ended.
 const LAST_OUTPUT_WAIT: Duration = Duration::from_millis(50);
@@ -56,7 +57,7 @@ pub(crate) async fn once(instance: &Arc<Instance>, starter: Starter, exits: &Exi
     let mut guard =
         RunGuard { instance: Arc::clone(instance), observer: None, setup: None, lease: None, run_lock: Some(run_lock) };
 
-    let Launch { start, mut output, cpu_percent, observer } = tokio::select! {
+    let Launch { start, mut output, usage, observer } = tokio::select! {
         biased;
         () = instance.reached(Phase::Stopping) => return Ok(()),
         launch = Box::pin(prepare(instance, &mut guard)) => launch?,
@@ -81,10 +82,15 @@ pub(crate) async fn once(instance: &Arc<Instance>, starter: Starter, exits: &Exi
         pending().await
     });
 
+    let work = match &instance.assignment.terms.command {
+        Some(command) => Either::Left(start_and_wait(instance, start, starter, command.spec.timeout, exits)),
+        None => Either::Right(start_and_serve(instance, start, starter, usage, readiness, exits)),
+    };
+
     let result = tokio::select! {
         biased;
         () = lease_lost => Err(RunError::LeaseLost),
-        result = start_and_serve(instance, start, starter, cpu_percent, readiness, exits) => result,
+        result = work => result,
         result = &mut copy_output => result,
     };
 
@@ -116,7 +122,8 @@ async fn prepare(instance: &Arc<Instance>, guard: &mut RunGuard) -> Result<Launc
     // A restart adds nothing to the load that the node has accepted.
     if instance.phase() == Phase::New {
         // A node that restarts runs its instances also without the cores.
-        if !spec.exclusive && !instance.is_restored() && may_follow_exclusive(instance).await? {
+        let is_new_instance = !instance.is_restored() && !instance.is_command();
+        if !spec.exclusive && is_new_instance && may_follow_exclusive(instance).await? {
             // Its predecessor may still run on a node that is split off, until the lease ends.
             tracing::debug!(%instance, "an earlier version is exclusive, so the start waits for its lease to end");
             drop(acquire_lease(instance).await?);
@@ -133,6 +140,7 @@ async fn prepare(instance: &Arc<Instance>, guard: &mut RunGuard) -> Result<Launc
     }
 
     let mut variables = Variables::read(instance).await?;
+    token::add_variables(instance, &mut variables).await?;
     if spec.exclusive {
         variables.set_fence(lease.insert(acquire_lease(instance).await?).fence());
     }
@@ -194,11 +202,40 @@ async fn acquire_lease(instance: &Instance) -> Result<Lease, PrepareError> {
     }
 }
 
+/// Starts a command, and waits for its end. It is stopped after `limit`.
+async fn start_and_wait(
+    instance: &Instance,
+    start: Start,
+    starter: Starter,
+    limit: TimeSpan,
+    exits: &Exits,
+) -> Result<(), RunError> {
+    let started = tokio::select! {
+        started = start(starter) => started.map_err(RunError::Exit)?,
+        () = instance.reached(Phase::Stopping) => return Ok(()),
+    };
+    instance.note("has started");
+
+    let result = tokio::select! {
+        biased;
+        reason = exit_reason(exits, started.pid) => {
+            return Err(match started.exit_status.as_ref().and_then(|read| read()) {
+                Some(status) => RunError::Exited { status, reason },
+                None => RunError::Exit(reason),
+            });
+        }
+        () = instance.reached(Phase::Stopping) => Ok(()),
+        () = sleep(limit.duration()) => Err(RunError::TimedOut(limit)),
+    };
+    stop(instance, &started, instance.host.clients.gateway.endpoint(started.backend.clone())).await;
+    result
+}
+
 async fn start_and_serve(
     instance: &Instance,
     start: Start,
     starter: Starter,
-    cpu_percent: BoxStream<'static, u32>,
+    usage: BoxStream<'static, Reading>,
     readiness: Option<Readiness>,
     exits: &Exits,
 ) -> Result<(), RunError> {
@@ -211,13 +248,13 @@ async fn start_and_serve(
     instance.note("has started");
     instance.update_details(|details| details.address = started.listens_at.map(|address| address.to_string()));
 
-    let endpoint = Mutex::new(instance.host.clients.gateway.endpoint(started.backend.clone()));
+    let endpoint = Mutex::new(endpoint_of(instance, &started));
     let checks = AtomicU64::new(0);
     let measure = async {
         if instance.spec.runs_actors() {
             load::of_actor(instance, started.pid, &checks).await
         } else {
-            join(load::of_endpoint(instance, &endpoint), load::of_cpu(instance, cpu_percent)).await.0
+            join(load::of_endpoint(instance, &endpoint), load::of_usage(instance, usage)).await.0
         }
     };
 
@@ -233,13 +270,29 @@ async fn start_and_serve(
     result
 }
 
+/// Makes the endpoint of an instance, which confined edges may use as far as the ingress offers it to everybody.
+fn endpoint_of(instance: &Instance, started: &Started) -> Endpoint {
+    let endpoint = instance.host.clients.gateway.endpoint(started.backend.clone());
+    if instance.spec.expose.as_ref().is_some_and(|expose| expose.public) {
+        endpoint.expose_requests();
+    }
+    if instance.spec.tcp.is_some() {
+        endpoint.expose_connections();
+    }
+    endpoint
+}
+
 async fn ended(exits: &Exits, pid: Pid) -> RunError {
+    match exit_reason(exits, pid).await {
+        ExitReason::Normal => RunError::EndedNormally,
+        reason => RunError::Exit(reason),
+    }
+}
+
+async fn exit_reason(exits: &Exits, pid: Pid) -> ExitReason {
     let mut exits = exits.subscribe();
     let exit = exits.wait_for(|exit| exit.as_ref().is_some_and(|(from, _)| *from == pid)).await;
-    match exit.ok().and_then(|exit| exit.clone()) {
-        Some((_, ExitReason::Normal)) | None => RunError::EndedNormally,
-        Some((_, reason)) => RunError::Exit(reason),
-    }
+    exit.ok().and_then(|exit| exit.clone()).map_or(ExitReason::Normal, |(_, reason)| reason)
 }
 
 /// Keeps the instance registered while it is healthy. Returns when it should be restarted, with the reason.

@@ -7,6 +7,7 @@ use tiebeam_resilience::Backoff;
 use tiebeam_world::{lock, now, random, timeout};
 use tracing::Instrument as _;
 
+use crate::command;
 use crate::instance::{Instance, Phase};
 use crate::run::{self, Exits};
 
@@ -44,6 +45,9 @@ impl Actor for Runner {
 }
 
 async fn restart_until_stopped(instance: Arc<Instance>, starter: Starter, exits: Exits) {
+    if let Some(command) = &instance.assignment.terms.command {
+        return command::run_once(&instance, command, starter, &exits).await;
+    }
     instance.set_state(InstanceState::Starting);
 
     let mut failures = 0;

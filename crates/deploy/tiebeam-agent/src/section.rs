@@ -65,10 +65,29 @@ pub struct ServicesSection {
     /// Address of the ingress for HTTPS, such as `0.0.0.0:443`.
     pub listen_https: String,
     /// Up to 256 PEM files with the certificates of the ingress. A client gets the first certificate that has the
-    /// requested name, or else the first of all.
+    /// requested name, or else the one that the cluster has obtained for that name, or else the first of all.
     pub https_certs: Vec<PathBuf>,
     /// The PEM files with the private keys of `services.https_certs`, in the same order.
     pub https_keys: Vec<PathBuf>,
+    /// Whether the ingress answers requests to `services.listen` with a redirect to HTTPS.
+    pub redirect_to_https: bool,
+    /// The URL of an ACME directory, such as `https://acme-v02.api.letsencrypt.org/directory`. With it, this core
+    /// agrees to that authority's terms, and obtains a certificate for each host in `expose.hosts`. Only for cores.
+    pub acme_directory: String,
+    /// The e-mail address at which the ACME authority can reach you.
+    pub acme_email: String,
+    /// The domains whose hosts get certificates, such as `example.org`. An empty list means all.
+    pub acme_domains: Vec<String>,
+    /// PEM file with the authorities that sign the HTTPS certificate of a private ACME directory. Without it, the node
+    /// trusts those of its machine.
+    pub acme_ca: PathBuf,
+    /// File to which the ingress appends a line of JSON for each request, or `-` for standard output.
+    pub access_log: PathBuf,
+    /// The size at which the access log is renamed to `FILE.1`, which replaces the previous such file. 0 means never.
+    pub access_log_bytes_max: u64,
+    /// How long the ingress keeps a connection open between two requests, from 1,000 to 30 days. Make it longer than
+    /// the idle time of your load balancer.
+    pub keep_alive_ms: u64,
     /// IP address at which the ingress opens the ports of all TCP services.
     pub listen_tcp: String,
     /// Up to 256 networks of load balancers whose forwarding headers the ingress trusts, such as `10.0.0.0/8`.
@@ -108,6 +127,14 @@ impl Default for ServicesSection {
             listen_https: String::new(),
             https_certs: Vec::new(),
             https_keys: Vec::new(),
+            redirect_to_https: false,
+            acme_directory: String::new(),
+            acme_email: String::new(),
+            acme_domains: Vec::new(),
+            acme_ca: PathBuf::new(),
+            access_log: PathBuf::new(),
+            access_log_bytes_max: 256 * 1024 * 1024,
+            keep_alive_ms: 75_000,
             listen_tcp: String::new(),
             trusted_proxies: Vec::new(),
             connections_max: 0,
@@ -129,6 +156,14 @@ impl ServicesSection {
             listen_https: self.listen_https.clone(),
             https_certs: self.https_certs.clone(),
             https_keys: self.https_keys.clone(),
+            redirect_to_https: self.redirect_to_https,
+            acme_directory: self.acme_directory.clone(),
+            acme_email: self.acme_email.clone(),
+            acme_domains: self.acme_domains.clone(),
+            acme_ca: self.acme_ca.clone(),
+            access_log: self.access_log.clone(),
+            access_log_bytes_max: self.access_log_bytes_max,
+            keep_alive_ms: self.keep_alive_ms,
             listen_tcp: self.listen_tcp.clone(),
             trusted_proxies: self.trusted_proxies.clone(),
             connections_max: self.connections_max,

@@ -62,7 +62,14 @@ impl Variables {
         all.insert("TIEBEAM_DEPLOYMENT".to_owned(), assignment.deployment.as_str().into());
         all.insert("TIEBEAM_INSTANCE".to_owned(), assignment.instance.into());
         all.insert("TIEBEAM_VERSION".to_owned(), assignment.version.into());
+        if let Some(run) = assignment.run() {
+            all.insert("TIEBEAM_RUN".to_owned(), run.into());
+        }
         Ok(Self(all))
+    }
+
+    pub(crate) fn set(&mut self, name: &str, value: &str) {
+        self.0.insert(name.to_owned(), value.into());
     }
 
     pub(crate) fn set_fence(&mut self, fence: Fence) {

@@ -3,8 +3,8 @@
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
-use tiebeam_api::deployment::DeploymentSpec;
-use tiebeam_wire::{NodeId, checksum};
+use tiebeam_api::deployment::{CommandSpec, DeploymentSpec};
+use tiebeam_wire::{Incarnation, NodeId, checksum};
 
 use crate::keys;
 use crate::resources::Resources;
@@ -60,6 +60,21 @@ pub struct Terms {
     /// Whether its node fetches the image or the files while it waits. Its predecessor runs until they are there.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub prefetches: bool,
+    /// Set if the node is to run a command once, instead of an instance. The command gets the data of the instance that
+    /// the assignment names, and reserves nothing.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub command: Option<Box<AssignedCommand>>,
+}
+
+/// The command of an assignment. Only a node that reports `can_run_commands` gets one.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AssignedCommand {
+    /// The id of its [`Run`](crate::Run).
+    pub run: String,
+    /// What the node runs, and for how long at most.
+    pub spec: CommandSpec,
+    /// The only incarnation of the node that may start it. A later one can't know how far it has got.
+    pub incarnation: Incarnation,
 }
 
 impl Terms {
@@ -92,6 +107,12 @@ impl Assignment {
         self.is_waiting && self.terms.prefetches
     }
 
+    /// Returns the id of the run, if it assigns a command instead of an instance.
+    #[must_use]
+    pub fn run(&self) -> Option<&str> {
+        self.terms.command.as_ref().map(|command| command.run.as_str())
+    }
+
     /// Returns its key.
     #[must_use]
     pub fn key(&self) -> String {
@@ -106,6 +127,15 @@ pub struct AssignmentId {
     pub fence: u64,
     /// Counts the assignments of that orchestrator.
     pub sequence: u64,
+}
+
+impl AssignmentId {
+    /// Reads an id such as `17-4`.
+    #[must_use]
+    pub fn parse(text: &str) -> Option<Self> {
+        let (fence, sequence) = text.split_once('-')?;
+        Some(Self { fence: fence.parse().ok()?, sequence: sequence.parse().ok()? })
+    }
 }
 
 /// Writes such as `17-4`.

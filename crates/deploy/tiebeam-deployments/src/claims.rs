@@ -4,9 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
 use serde::{Deserialize, Serialize};
-use tiebeam_api::deployment::ExposeSpec;
+use tiebeam_api::deployment::{ExposeSpec, TimeSpan};
 
 use crate::deployment::{Deployment, Version};
+use crate::report::NodeProfile;
 
 /// The ports that the cluster chooses from. They lie below the node ports of Kubernetes and the ephemeral ones of
 /// Linux.
@@ -19,6 +20,9 @@ pub struct Claims {
     pub routes: Vec<RouteClaim>,
     /// Its TCP ports, that of the target first.
     pub tcp_ports: Vec<u16>,
+    /// How long a request waits for its response to begin, if the deployment has chosen that.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub answer_timeout: Option<TimeSpan>,
 }
 
 /// A path prefix at a host, and how requests for it are served.
@@ -94,7 +98,38 @@ impl Deployment {
             route.public = public;
         }
         claims.tcp_ports.dedup();
+        // During an update, a request may reach either version.
+        claims.answer_timeout = self.versions().filter_map(|version| version.spec.timeouts.answer).max();
         claims
+    }
+
+    /// Returns whether the deployment may run on the confined edge with this name. Only the labels from the edge's
+    /// certificate count, since it could report any others.
+    #[must_use]
+    pub fn admits_confined(&self, edge: &str) -> bool {
+        let proven = [(NodeProfile::NODE_LABEL, edge), (NodeProfile::CONFINED_LABEL, "true")];
+        self.versions().any(|Version { spec, .. }| {
+            let matches =
+                |(label, value): &(&str, &str)| spec.placement.labels.get(*label).is_none_or(|wanted| wanted == value);
+            proven.iter().all(matches) && !NodeProfile::needs_trust(spec)
+        })
+    }
+
+    /// Returns the hosts whose certificates the confined edge with this name gets: those that have a public route, and
+    /// no deployment that may not run there.
+    #[must_use]
+    pub fn hosts_for_confined(deployments: &[Self], edge: &str) -> BTreeSet<String> {
+        let mut served = BTreeSet::new();
+        let mut withheld = BTreeSet::new();
+        for deployment in deployments {
+            let routes = deployment.claims().routes.into_iter();
+            if deployment.admits_confined(edge) {
+                served.extend(routes.filter(|route| route.public).filter_map(|route| route.host));
+            } else {
+                withheld.extend(routes.filter_map(|route| route.host));
+            }
+        }
+        &served - &withheld
     }
 
     /// Chooses a port if the target needs one, and checks the claims against those of the `stored` deployments.

@@ -1,10 +1,12 @@
 //! The record of a deployment, and what administrators do to it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use tiebeam_api::deployment::{Count, INSTANCES_MAX, PullPolicy, ScaleSpec, ServiceSpec};
 use tiebeam_wire::{Incarnation, NodeId, checksum};
+
+use crate::run::{Run, RunEnd, RunOutcome, Runs, UNFINISHED_RUNS_MAX};
 
 /// How many of the newest versions are kept, besides those that the record names.
 pub const VERSIONS_KEPT: u64 = 10;
@@ -48,6 +50,12 @@ pub struct Deployment {
     /// What returns if the target keeps crashing soon after its update has ended.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub probation: Option<Box<Probation>>,
+    /// The stored versions whose command in `[pre_deploy]` hasn't succeeded. They get no instance.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub awaiting_pre_deploy: BTreeSet<u64>,
+    /// The unfinished and the recent runs of its commands.
+    #[serde(default, skip_serializing_if = "Runs::is_empty")]
+    pub runs: Runs,
 }
 
 /// The state of a deployment before its last update.
@@ -172,6 +180,15 @@ pub enum ChangeRefused {
     /// A roll-back that names no version would open a private service with this one.
     #[error("version {0} is public, unlike the present one; hint: to let anybody call it again, name that version")]
     WouldBePublic(u64),
+    /// The deployment of this name runs actors or a module.
+    #[error("deployment {0} can't run commands, since it has neither a [program] nor a [container]")]
+    NoCommands(String),
+    /// The deployment with this name has volumes that only its instances may mount.
+    #[error("a command of {0} would run without the volumes in volumes.exclusive; hint: use docker exec on its node")]
+    ExclusiveVolumes(String),
+    /// The deployment of this name has as many unfinished runs as the limit.
+    #[error("deployment {0} has {UNFINISHED_RUNS_MAX} unfinished runs, the limit; hint: tiebeam deploy status {0}")]
+    TooManyRuns(String),
     /// An earlier version can't be scaled as the deployment is now.
     #[error("version {version} doesn't work with the present count or [scale] ({reason}); apply its file instead")]
     Incompatible {
@@ -186,6 +203,7 @@ impl Deployment {
     /// Makes a deployment from a checked spec. The caller also stores its `target` as version 1.
     #[must_use]
     pub fn new(spec: ServiceSpec, by: &str, at_ms: i64) -> Self {
+        let awaiting_pre_deploy = if spec.pre_deploy.is_some() { BTreeSet::from([1]) } else { BTreeSet::new() };
         Self {
             name: spec.name.clone(),
             scaling: Scaling::of(&spec, 0),
@@ -202,6 +220,8 @@ impl Deployment {
             restart_version: None,
             stays_private: false,
             probation: None,
+            awaiting_pre_deploy,
+            runs: Runs::default(),
         }
     }
 
@@ -222,14 +242,19 @@ impl Deployment {
         Ok(Some(self.add_version(spec, by, at_ms)))
     }
 
-    /// Updates to a copy of the target, which the caller stores as after [`apply`](Self::apply).
+    /// Updates to a copy of the target, which the caller stores as after [`apply`](Self::apply). The command in
+    /// `[pre_deploy]` runs again only if it hasn't succeeded.
     ///
     /// # Errors
     /// If the deployment is being deleted.
     pub fn restart(&mut self, by: &str, at_ms: i64) -> Result<Version, ChangeRefused> {
         self.check_exists()?;
         let digest = self.image_digests.get(&self.target.number).cloned();
+        let awaits_pre_deploy = self.awaits_pre_deploy();
         let version = self.add_version(self.spec(), by, at_ms);
+        if !awaits_pre_deploy {
+            self.awaiting_pre_deploy.remove(&version.number);
+        }
         if let Some(digest) = digest.filter(|_| version.spec.image.pull != PullPolicy::Always) {
             self.image_digests.insert(version.number, digest);
         }
@@ -277,6 +302,17 @@ impl Deployment {
         Ok(())
     }
 
+    /// Returns whether its last update has failed in a way that only another change can end: it was rolled back, or the
+    /// command in `[pre_deploy]` of its only version has failed.
+    #[must_use]
+    pub fn awaits_action(&self) -> bool {
+        self.was_rolled_back() || self.failed_update.is_some() && self.awaits_pre_deploy()
+    }
+
+    fn was_rolled_back(&self) -> bool {
+        self.failed_update.as_ref().is_some_and(|failed| failed.version != self.target.number)
+    }
+
     /// Returns the number of the version that a roll-back chooses by default: the good one before the target.
     ///
     /// # Errors
@@ -307,6 +343,37 @@ impl Deployment {
         checked.map_err(|error| ChangeRefused::Incompatible { version: version.number, reason: error.to_string() })?;
         self.stays_private = false;
         self.update_to(version);
+        Ok(())
+    }
+
+    /// Checks that it can run commands.
+    ///
+    /// # Errors
+    /// If it runs actors or a module, has an exclusive volume, or is being deleted.
+    pub fn check_runs_commands(&self) -> Result<(), ChangeRefused> {
+        self.check_exists()?;
+        if self.version_for_commands().spec.runs_actors() {
+            return Err(ChangeRefused::NoCommands(self.name.clone()));
+        }
+        if !self.version_for_commands().spec.volumes.exclusive.is_empty() {
+            return Err(ChangeRefused::ExclusiveVolumes(self.name.clone()));
+        }
+        Ok(())
+    }
+
+    /// Adds a run with a checked command, unless it has one with that id.
+    ///
+    /// # Errors
+    /// If it can't run commands, or has too many unfinished runs.
+    pub fn start_run(&mut self, run: Run) -> Result<(), ChangeRefused> {
+        if self.runs.get(&run.id).is_some() {
+            return Ok(());
+        }
+        self.check_runs_commands()?;
+        if self.runs.unfinished().count() >= UNFINISHED_RUNS_MAX {
+            return Err(ChangeRefused::TooManyRuns(self.name.clone()));
+        }
+        self.runs.add(run);
         Ok(())
     }
 
@@ -398,6 +465,44 @@ impl Deployment {
         self.restart_version = self.restart_version.or(former.restart_version);
     }
 
+    /// Returns whether the target gets no instance, since its command in `[pre_deploy]` hasn't succeeded.
+    pub(crate) fn awaits_pre_deploy(&self) -> bool {
+        self.awaiting_pre_deploy.contains(&self.target.number)
+    }
+
+    /// Returns the version with which other commands run: the target, unless its migration is still to come.
+    pub(crate) fn version_for_commands(&self) -> &Version {
+        self.fallback().filter(|_| self.awaits_pre_deploy()).unwrap_or(&self.target)
+    }
+
+    /// Adds the run of the target's `[pre_deploy]` if that is due. It follows that of an abandoned version, so that two
+    /// migrations don't overlap.
+    pub(crate) fn begin_pre_deploy(&mut self) {
+        let Version { number, spec, by, at_ms } = &self.target;
+        let is_due = self.awaits_pre_deploy() && self.failed_update.is_none() && self.runs.pre_deploy().is_none();
+        if is_due && let Some(command) = &spec.pre_deploy {
+            let run = Run::new(&format!("pre-deploy.{number}"), command.clone(), by, *at_ms);
+            self.runs.add(Run { pre_deploy_of: Some(*number), ..run });
+        }
+    }
+
+    /// Records the end of a run. That of `[pre_deploy]` lets its version start, or fails the update.
+    pub(crate) fn end_run(&mut self, run: &Run, end: RunEnd) {
+        self.runs.end(run, end);
+        let Some(version) = run.pre_deploy_of else { return };
+        let Some(end) = self.runs.get(&run.id).and_then(|ended| ended.end.clone()) else { return };
+
+        let place = end.node.map(|node| format!(" on {node}")).unwrap_or_default();
+        match end.outcome {
+            RunOutcome::Succeeded => _ = self.awaiting_pre_deploy.remove(&version),
+            _ if version != self.target.number => {}
+            RunOutcome::Failed { reason, .. } => {
+                self.fail_update(format!("its pre-deploy command has failed{place}: {reason}"));
+            }
+            RunOutcome::Cancelled => self.fail_update("its pre-deploy command was cancelled".to_owned()),
+        }
+    }
+
     pub(crate) fn has_first_version_failed(&self) -> bool {
         self.rollout == Rollout::First && self.failed_update.is_some()
     }
@@ -472,13 +577,20 @@ impl Deployment {
         self.update_to(version.clone());
         let digests = std::mem::take(&mut self.image_digests);
         self.image_digests = digests.into_iter().filter(|(number, _)| self.keeps(*number)).collect();
+
+        let awaiting = std::mem::take(&mut self.awaiting_pre_deploy);
+        self.awaiting_pre_deploy = awaiting.into_iter().filter(|number| self.keeps(*number)).collect();
+        if version.spec.pre_deploy.is_some() {
+            self.awaiting_pre_deploy.insert(version.number);
+        }
         version
     }
 
     fn update_to(&mut self, version: Version) {
         if version.number == self.target.number {
-            // Applying the good file again acknowledges a failed update.
-            self.failed_update.take_if(|failed| failed.version != version.number);
+            // Applying the good file again acknowledges a failed update. A first version repeats its failed command.
+            let repeats_command = self.awaits_pre_deploy();
+            self.failed_update.take_if(|failed| failed.version != version.number || repeats_command);
             return;
         }
         let replaced = std::mem::replace(&mut self.target, version);

@@ -19,6 +19,9 @@
 //!   after its predecessor has stopped. It stays there until it is released, even if that node no longer matches.
 //! - An update stops such an instance only when its node has the new image or files.
 //! - An instance of a module is upgraded in place, and never replaced because that has failed.
+//! - A token becomes valid only for an assignment of the node that reports it, and ends with that instance.
+//! - A [`Run`] of a command is assigned at most once: its assignment is deleted only after the stored record has ended
+//!   or cancelled it. No instance of a version starts before the run of its `[pre_deploy]` has succeeded.
 //! - An update ends: with the new version, or with the last good one.
 //! - A new planner needs only the records and the next reports. Its timers begin anew, which only delays decisions.
 //! - A planner that hears from no node replaces nothing.
@@ -36,12 +39,16 @@ mod claims;
 mod deployment;
 pub mod keys;
 mod message;
+mod outline;
 mod planner;
 mod report;
 mod resources;
+mod run;
+mod token_report;
+mod workload;
 
 pub use allowed::{Allowed, InvalidPattern, NotAllowed};
-pub use assignment::{Assignment, AssignmentId, Cause, ModuleAssignment, Terms};
+pub use assignment::{AssignedCommand, Assignment, AssignmentId, Cause, ModuleAssignment, Terms};
 pub use change::{Change, Write};
 pub use claims::{ClaimRefused, Claims, RouteClaim};
 pub use deployment::{
@@ -49,8 +56,15 @@ pub use deployment::{
     Version,
 };
 pub use message::{LOG_LINES_MAX, LogLine, LogRequest, Question, Request};
-pub use planner::{Lag, LagSource, Planner, SCALE_DOWN_AFTER, STEP_INTERVAL};
+pub use outline::{Outline, Supply};
+pub use planner::{
+    Lag, LagSource, Planner, SCALE_DOWN_AFTER, STEP_INTERVAL, StoredToken, TokenChange, TokenEnd, Tokens,
+};
 pub use report::{
-    InstanceDetails, InstanceReport, InstanceState, LOST_AFTER, Load, NodeProfile, REPORT_INTERVAL, Report,
+    CommandReport, InstanceDetails, InstanceReport, InstanceState, LOST_AFTER, Load, NodeProfile, REPORT_INTERVAL,
+    Report,
 };
 pub use resources::Resources;
+pub use run::{Run, RunEnd, RunOutcome, Runs, UNFINISHED_RUNS_MAX, command_spec};
+pub use token_report::TokenReport;
+pub use workload::describe_workload;

@@ -42,6 +42,12 @@ pub struct LogRequest {
     pub after: Option<u64>,
     /// The largest number of lines, at most [`LOG_LINES_MAX`].
     pub limit: u32,
+    /// The only version whose lines are wanted. Earlier releases ignore it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub version: Option<u64>,
+    /// The only run of a command whose lines are wanted. Earlier releases ignore it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub run: Option<String>,
 }
 
 /// A line that an instance has written.
@@ -57,4 +63,7 @@ pub struct LogLine {
     pub version: u64,
     /// The text with its secrets hidden, cut to 4,096 bytes.
     pub text: String,
+    /// The id of the run, if a command has written it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub run: Option<String>,
 }

@@ -2,12 +2,14 @@
 
 mod allocation;
 mod autoscaler;
+mod commands;
 mod host;
 mod hosts;
 mod instances;
 mod pass;
 mod placement;
 mod stop;
+mod tokens;
 mod tracked;
 mod view;
 
@@ -21,6 +23,7 @@ pub use self::autoscaler::{Lag, SCALE_DOWN_AFTER};
 use self::hosts::Hosts;
 use self::instances::Instances;
 use self::pass::Pass;
+pub use self::tokens::{StoredToken, TokenChange, TokenEnd, Tokens};
 use self::tracked::Tracked;
 use crate::assignment::Assignment;
 use crate::change::Change;
@@ -188,6 +191,7 @@ impl Planner {
         let have_hosts_changed = self.hosts.tick(now);
         for (_, mut instances) in self.orphans.extract_if(.., |name, _| !self.frozen.contains(name)) {
             instances.truncate(0, &mut self.hosts, now, &mut changes);
+            instances.commands.retain(|_| false, &mut changes);
         }
 
         let due = self.deployments.iter().filter(|(_, tracked)| have_hosts_changed || tracked.due <= now);

@@ -8,8 +8,10 @@ use tiebeam_api::deployment::ServiceSpec;
 use tiebeam_wire::{Incarnation, Instant, NodeId};
 
 use crate::allowed::Allowed;
-use crate::assignment::Assignment;
+use crate::assignment::{Assignment, AssignmentId};
 use crate::resources::Resources;
+use crate::run::RunOutcome;
+use crate::token_report::TokenReport;
 
 /// The longest pause between two reports of an agent.
 pub const REPORT_INTERVAL: Duration = Duration::from_secs(1);
@@ -34,11 +36,37 @@ pub struct Report {
     pub overload: Option<String>,
     /// Whether the node is stopping or leaving, so that its instances should move.
     pub is_draining: bool,
+    /// The tokens that it has given to its instances. Each report renews them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub tokens: Vec<TokenReport>,
     /// All instances that it has, also those without an assignment, until they have stopped.
     pub instances: Vec<InstanceReport>,
     /// The assignments for which it only [fetches](Assignment::is_prefetch) an image or files.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub prefetches: Vec<InstanceReport>,
+    /// The commands that it has, until their assignments are gone and they have stopped.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub commands: Vec<CommandReport>,
+}
+
+/// The state of a command on its node.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct CommandReport {
+    /// The assignment for which it was started.
+    pub assignment: AssignmentId,
+    /// The name of its deployment.
+    pub deployment: String,
+    /// The id of its run.
+    pub run: String,
+    /// The progress of a pull or a download.
+    pub preparing: Option<String>,
+    /// The digest of its image, unless that comes from no registry.
+    pub image_digest: Option<String>,
+    /// Its result, once all its processes have ended.
+    pub outcome: Option<RunOutcome>,
+    /// The number of lines that it has added to the log, once it has a result.
+    pub lines: u64,
 }
 
 /// The properties of a node that decide what it can run.
@@ -64,13 +92,49 @@ pub struct NodeProfile {
     /// Whether its release knows [prefetches](Assignment::is_prefetch).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub can_prefetch: bool,
+    /// Whether its release knows [commands](crate::AssignedCommand). An earlier one would run one as an instance.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub can_run_commands: bool,
 }
 
 impl NodeProfile {
+    /// The label that is `true` on confined edges, whatever they report, and by default `false`.
+    pub const CONFINED_LABEL: &str = "tiebeam-confined";
+
+    /// The label whose value is the name of the node.
+    pub const NODE_LABEL: &str = "tiebeam-node";
+
+    /// Replaces what a confined edge says about its identity by what its certificate proves.
+    pub fn confine(&mut self, name: &str) {
+        name.clone_into(&mut self.name);
+        self.labels.insert(Self::CONFINED_LABEL.to_owned(), "true".to_owned());
+    }
+
+    /// Returns whether instances use the rights of their node, as actors, modules, nodes and the code of workflows do.
+    pub(crate) fn needs_trust(spec: &ServiceSpec) -> bool {
+        spec.runs_actors() || spec.process.node || spec.process.code
+    }
+
+    /// Returns whether the node is a confined edge.
+    pub(crate) fn is_confined(&self) -> bool {
+        self.label(Self::CONFINED_LABEL) == Some("true")
+    }
+
+    /// Returns the value of a label, which may be one of the two that every node has.
+    #[must_use]
+    pub fn label(&self, key: &str) -> Option<&str> {
+        let configured = self.labels.get(key).map(String::as_str);
+        match key {
+            Self::NODE_LABEL => Some(&self.name),
+            Self::CONFINED_LABEL => configured.or(Some("false")),
+            _ => configured,
+        }
+    }
+
     /// Returns the `tables` of this release.
     #[must_use]
     pub fn known_tables() -> BTreeSet<String> {
-        ServiceSpec::ADDED_TABLES.map(str::to_owned).into()
+        ServiceSpec::ADDED_TABLES.iter().chain(ServiceSpec::LATER_TABLES).map(|&table| table.to_owned()).collect()
     }
 }
 

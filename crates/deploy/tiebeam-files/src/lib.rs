@@ -16,11 +16,13 @@ mod archive;
 mod cipher;
 mod excludes;
 mod manifest;
+mod part_request;
 mod store;
 mod window;
 
 pub use self::archive::{pack, unpack};
 pub use self::excludes::Excludes;
 pub use self::manifest::{InvalidManifest, Manifest, PART_BYTES_MAX};
+pub use self::part_request::{PartRequest, read_through_core};
 pub use self::store::{FileStore, FilesError, StoredArchive};
 pub use self::window::{PARTS_IN_FLIGHT_MAX, RequestSlot, RequestWindow};

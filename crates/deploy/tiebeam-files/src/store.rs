@@ -153,6 +153,12 @@ impl FileStore {
         Ok(())
     }
 
+    /// Returns the prefix of the keys that describe the archive with this hash; none if it is no hash.
+    #[must_use]
+    pub fn keys_of(sha256: &str) -> Option<String> {
+        key(sha256).ok()
+    }
+
     /// Looks an archive up.
     pub async fn get(&self, sha256: &str) -> Result<StoredArchive, FilesError> {
         look_up(&self.kv, sha256).await
@@ -294,7 +300,7 @@ fn missing(sha256: &str) -> FilesError {
     FilesError::Missing(sha256.to_owned())
 }
 
-fn unavailable(error: impl Into<Box<dyn Error + Send + Sync>>) -> FilesError {
+pub(crate) fn unavailable(error: impl Into<Box<dyn Error + Send + Sync>>) -> FilesError {
     FilesError::Unavailable(error.into())
 }
 

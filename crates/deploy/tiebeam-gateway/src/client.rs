@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -18,6 +19,7 @@ use tokio::sync::Mutex;
 pub(crate) use self::attempts::Attempts;
 use crate::error::DeploymentCallError as Error;
 use crate::message::{BODY_BYTES_MAX, Failure, HEAD_BYTES_MAX, Request, Response};
+use crate::traffic::Traffic;
 use crate::transport::Transport;
 
 /// How long a call may take by default, with the wait for an instance.
@@ -66,6 +68,7 @@ pub struct DeploymentClient {
 pub(crate) struct Route {
     pub(crate) service: String,
     pub(crate) transport: Arc<Transport>,
+    pub(crate) traffic: Traffic,
     /// Only selects instances, so its type of actor doesn't matter.
     balancer: ServiceClient<Supervisor>,
     wake: Wake,
@@ -77,7 +80,14 @@ impl Route {
         // If near instances were preferred, one entry node would send all its calls to one instance, however many ran.
         let policy = Policy { near_percent_min: None, ..Policy::default() };
         let balancer = transport.cluster.services().client(service, policy);
-        Self { service: service.to_owned(), transport, balancer, wake, woken: Mutex::default() }
+        Self {
+            service: service.to_owned(),
+            transport,
+            traffic: Traffic::new(),
+            balancer,
+            wake,
+            woken: Mutex::default(),
+        }
     }
 
     /// Wakes the deployment, or returns the recent result. Only a success is kept for the whole interval, so that a
@@ -222,7 +232,8 @@ impl DeploymentClient {
     }
 
     fn send(&self, request: Request) -> BoxFuture<'_, Result<(Instance, Response), Error>> {
-        Box::pin(async move {
+        let began = tiebeam_world::now();
+        let answer = async move {
             tiebeam_world::consume_budget().await;
             self.check_size(&request)?;
             let mut attempts = Attempts::new(self);
@@ -234,7 +245,10 @@ impl DeploymentClient {
                     Err(failure) => attempts.fail(attempt, failure)?,
                 }
             }
-        })
+        };
+        Box::pin(answer.inspect(move |result: &Result<(Instance, Response), Error>| {
+            self.route.traffic.record(began, result.as_ref().map(|(_, response)| response.status));
+        }))
     }
 
     /// Waits until an instance can be selected. `reason` says why the last one didn't take the call.

@@ -47,12 +47,30 @@ pub(crate) struct Endpoints(Arc<Mutex<BTreeMap<Name, Arc<Instance>>>>);
 struct Instance {
     backend: Backend,
     meter: Arc<Meter>,
+    exposure: Mutex<Exposure>,
+}
+
+/// What the ingress offers of an instance to everybody. That is all that confined edges may use of it.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Exposure {
+    pub(crate) takes_requests: bool,
+    pub(crate) takes_connections: bool,
 }
 
 impl Endpoint {
     pub(crate) fn new(endpoints: Endpoints, services: Services, system: System, backend: Backend) -> Self {
-        let instance = Arc::new(Instance { backend, meter: Arc::default() });
+        let instance = Arc::new(Instance { backend, meter: Arc::default(), exposure: Mutex::default() });
         Self { endpoints, services, system, instance, registered: None }
+    }
+
+    /// Lets confined edges send requests to the instance, since its deployment is public.
+    pub fn expose_requests(&self) {
+        lock(&self.instance.exposure).takes_requests = true;
+    }
+
+    /// Lets confined edges connect to the instance, since its deployment has a TCP port at the ingress.
+    pub fn expose_connections(&self) {
+        lock(&self.instance.exposure).takes_connections = true;
     }
 
     /// Returns the backend, for health checks.
@@ -178,6 +196,19 @@ impl Drop for Endpoint {
 }
 
 impl Endpoints {
+    /// Refuses a confined edge unless `is_exposed` holds for the instance.
+    ///
+    /// During an update, an instance of another version may be exposed, so the caller should try that.
+    pub(crate) fn check_exposed(&self, name: &Name, is_exposed: fn(Exposure) -> bool) -> Result<(), Failure> {
+        let exposure = lock(&self.0).get(name).map(|instance| *lock(&instance.exposure));
+        if exposure.is_some_and(is_exposed) {
+            return Ok(());
+        }
+
+        tracing::debug!(deployment = name.0, ?exposure, "call of a confined edge refused");
+        Err(Failure::Busy("it takes no such calls from a confined edge, or has stopped".to_owned()))
+    }
+
     /// Passes a call to the instance that it names.
     pub(crate) async fn handle(&self, call: Call) -> Reply {
         let Call { service, instance, timeout_ms, request } = call;

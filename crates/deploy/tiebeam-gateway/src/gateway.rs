@@ -6,11 +6,13 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tiebeam_actor::{Actor, Dispatch, Offer, Pid, System};
 use tiebeam_cluster::Cluster;
+use tiebeam_metrics::Scrape;
 use tiebeam_world::lock;
 
 use crate::backend::Backend;
 use crate::client::{DeploymentClient, Route, Wake};
 use crate::endpoint::Endpoint;
+use crate::traffic;
 use crate::transport::Transport;
 
 /// The number of deployments at which a node forgets the breakers of those that no client uses.
@@ -90,6 +92,12 @@ impl Gateway {
         let transport = &self.0.transport;
         Endpoint::new(transport.endpoints.clone(), transport.cluster.services(), self.0.system.clone(), backend)
     }
+}
+
+/// Writes the metrics of the requests that this node has passed to deployments.
+pub fn measure_traffic(gateway: &Gateway, scrape: &mut Scrape) {
+    let routes: Vec<Arc<Route>> = lock(&gateway.0.routes).values().cloned().collect();
+    traffic::measure(routes.iter().map(|route| (route.service.as_str(), &route.traffic)), scrape);
 }
 
 impl fmt::Debug for Gateway {

@@ -3,6 +3,12 @@
 use http::header::{CONNECTION, CONTENT_LENGTH, COOKIE, EXPECT, TE, TRANSFER_ENCODING, UPGRADE};
 use http::{HeaderMap, HeaderName, HeaderValue};
 
+/// The most headers of a request or an answer in HTTP/1. A request with more gets status 431, and an answer 502.
+pub(crate) const HEADERS_MAX: usize = 1000;
+
+/// Names the client of a request that has come through a proxy.
+pub(crate) const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
+
 /// The headers that concern one connection (RFC 9110, section 7.6.1). The node answers `Expect` itself.
 static HOP_BY_HOP: [HeaderName; 7] = [
     CONNECTION,

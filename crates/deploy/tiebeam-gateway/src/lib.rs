@@ -34,6 +34,7 @@ mod routes;
 mod subscription;
 #[cfg(any(test, feature = "testkit"))]
 pub mod testkit;
+mod traffic;
 mod transport;
 mod tunnel;
 mod upload;
@@ -46,6 +47,8 @@ pub use self::client::{CALL_TIMEOUT, DeploymentClient, Wake, WakeError};
 pub use self::endpoint::Endpoint;
 pub use self::error::DeploymentCallError;
 pub use self::gateway::Gateway;
+#[doc(hidden)]
+pub use self::gateway::measure_traffic;
 pub use self::message::{BODY_BYTES_MAX, Failure};
 pub use self::meter::EndpointLoad;
 #[doc(hidden)]

@@ -69,6 +69,21 @@ pub enum Failure {
     Worker(String),
 }
 
+/// The beginning of the reason of a [`Failure::Lost`] whose instance has answered. Nodes of earlier releases couldn't
+/// decode a variant of its own.
+const INVALID_ANSWER: &str = "its answer isn't valid HTTP";
+
+impl Failure {
+    pub(crate) fn invalid_answer(reason: &str) -> Self {
+        Self::Lost(format!("{INVALID_ANSWER}: {reason}"))
+    }
+
+    /// Returns whether the call was lost in a way that a repetition may avoid.
+    pub(crate) fn may_be_transient_loss(&self) -> bool {
+        matches!(self, Self::Lost(reason) if !reason.starts_with(INVALID_ANSWER))
+    }
+}
+
 impl Request {
     /// Makes a plain call. Its media type says JSON, which is what programs that speak HTTP expect.
     pub(crate) fn call(body: Bytes) -> Self {

@@ -2,19 +2,21 @@
 
 mod http1;
 mod http2;
+mod location;
 mod socket;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
 
 use http::header::{CONTENT_LENGTH, HOST, LOCATION, VIA};
+use http::uri::Authority;
 use http::{HeaderMap, HeaderValue, Method, StatusCode};
 
 use self::http1::Http1Pool;
 use self::http2::Http2Pool;
 pub(crate) use self::socket::connect;
 use crate::exchange::{Answer, OnConnected, ProxyRequest};
-use crate::headers::{remove_hop_by_hop, remove_upgrade};
+use crate::headers::{FORWARDED_FOR, remove_hop_by_hop, remove_upgrade};
 use crate::message::Failure;
 use crate::upload::Upload;
 
@@ -55,22 +57,21 @@ impl Pool {
         if answer.status != StatusCode::SWITCHING_PROTOCOLS {
             remove_upgrade(&mut answer.headers);
         }
-        if !request.headers.contains_key(HOST) {
-            self.remove_own_origin(&mut answer.headers);
+        if answer.headers.contains_key(LOCATION) {
+            location::remove_origin(&mut answer.headers, &self.own_authorities(request));
         }
         Ok(answer)
     }
 
-    /// Turns a redirect to the instance's own address, which no client can reach, into one to a path.
-    fn remove_own_origin(&self, headers: &mut HeaderMap) {
-        let location = headers.get(LOCATION).map(HeaderValue::as_bytes);
-        let path = location.and_then(|url| url.strip_prefix(b"http://")?.strip_prefix(self.host.as_bytes()));
-        // Clients would take what follows two slashes for a host.
-        if let Some(path) = path.filter(|path| path.starts_with(b"/") && !matches!(path.get(1), Some(b'/' | b'\\')))
-            && let Ok(path) = HeaderValue::from_bytes(path)
-        {
-            headers.insert(LOCATION, path);
-        }
+    /// Returns the hosts with ports by which the instance may name itself in its answer to `request`.
+    fn own_authorities(&self, request: &ProxyRequest) -> Vec<String> {
+        // nginx joins the name in `Host` with the port at which it listens, and in a container that is often 80.
+        let Some(host) = request.headers.get(HOST) else {
+            return vec![self.address.to_string(), self.address.ip().to_string()];
+        };
+        let host =
+            Authority::try_from(host.as_bytes()).ok().filter(|host| host.port_u16() != Some(self.address.port()));
+        Vec::from_iter(host.map(|host| format!("{}:{}", host.host(), self.address.port())))
     }
 
     /// A server may close an idle connection at any time. A request that can be repeated then takes a new one. For
@@ -88,7 +89,7 @@ impl Pool {
             on_connected();
             match pool.send(connection, self.build(request)).await {
                 Err(Failure::Busy(_)) if is_whole => {}
-                Err(Failure::Lost(_)) if can_repeat => {}
+                Err(failure) if can_repeat && failure.may_be_transient_loss() => {}
                 result => return result,
             }
             tracing::debug!(
@@ -113,8 +114,11 @@ impl Pool {
     fn headers(&self, request: &ProxyRequest) -> HeaderMap {
         let mut headers = request.headers.clone();
         headers.entry(HOST).or_insert_with(|| self.host.clone());
-        // The request comes from loopback, which servers often trust. This header shows that it was forwarded.
-        headers.append(VIA, HeaderValue::from_static("1.1 tiebeam"));
+        // The request comes from loopback, which servers often trust. One of these headers shows that it was
+        // forwarded. `Via` is the second choice, since nginx compresses no answer to a request that has it.
+        if !headers.contains_key(FORWARDED_FOR) {
+            headers.append(VIA, HeaderValue::from_static("1.1 tiebeam"));
+        }
         if let Some(body) = request.body.whole() {
             // Servers expect the length of an empty body with these methods (RFC 9110, section 8.6).
             if !body.is_empty() || matches!(request.method, Method::POST | Method::PUT | Method::PATCH) {

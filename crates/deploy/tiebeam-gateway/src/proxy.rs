@@ -8,6 +8,7 @@ use std::time::Duration;
 use axum::body::Body;
 use axum::response::IntoResponse as _;
 use bytes::Bytes;
+use futures::FutureExt as _;
 use futures::future::{BoxFuture, OptionFuture};
 use http::header::{CONTENT_LENGTH, HOST, TRAILER, UPGRADE};
 use http::uri::PathAndQuery;
@@ -53,7 +54,8 @@ impl DeploymentClient {
     /// As for [`DeploymentClient::call`]. If the answer is cut later, its body fails.
     #[doc(hidden)]
     pub fn proxy(&self, request: Request<Body>) -> BoxFuture<'_, Result<Response<ProxyBody>, Error>> {
-        Box::pin(async move {
+        let began = tiebeam_world::now();
+        let answer = async move {
             let (mut request, extensions) = self.prepare(request)?;
             let mut attempts = Attempts::new(self);
             attempts.is_idempotent |= request.method.is_idempotent();
@@ -93,7 +95,10 @@ impl DeploymentClient {
                     Err(failure) => return Err(self.error(instance, upload_failure(&request.body, failure))),
                 }
             }
-        })
+        };
+        Box::pin(answer.inspect(move |result: &Result<Response<ProxyBody>, Error>| {
+            self.route.traffic.record(began, result.as_ref().map(|response| response.status().as_u16()));
+        }))
     }
 
     /// Turns a client's request into one for an instance, without the headers of this hop. Also returns the request's

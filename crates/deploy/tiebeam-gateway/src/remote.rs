@@ -16,6 +16,7 @@
 use axum::body::Body;
 use http::StatusCode;
 use hyper::body::Body as _;
+use tiebeam_net::Trust;
 
 use crate::byte_stream::ByteStream;
 use crate::endpoint::{Endpoints, Name};
@@ -73,11 +74,18 @@ pub(crate) async fn receive_connection(tunnel: Tunnel) -> Result<ByteStream, Fai
 }
 
 /// Serves a tunnel that another node has opened. That node applies the timeouts.
-pub(crate) async fn serve(endpoints: Endpoints, tunnel: Tunnel, open: Open) {
+pub(crate) async fn serve(endpoints: Endpoints, tunnel: Tunnel, open: Open, trust: Trust) {
     let name = (open.service, open.instance);
-    let served = match open.request {
-        Some(head) => serve_request(&endpoints, &tunnel, &name, head).await,
-        None => serve_connection(&endpoints, &tunnel, &name).await,
+    let permitted = match (trust, &open.request) {
+        (Trust::Full, _) => Ok(()),
+        (_, Some(_)) => endpoints.check_exposed(&name, |exposure| exposure.takes_requests),
+        (_, None) => endpoints.check_exposed(&name, |exposure| exposure.takes_connections),
+    };
+
+    let served = match (permitted, open.request) {
+        (Err(refusal), _) => Err(refusal),
+        (Ok(()), Some(head)) => serve_request(&endpoints, &tunnel, &name, head).await,
+        (Ok(()), None) => serve_connection(&endpoints, &tunnel, &name).await,
     };
     if let Err(failure) = served {
         // The tunnel itself may be what has failed.

@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex, Weak};
 
 use bytes::Bytes;
 use futures::FutureExt as _;
+use tiebeam_cluster::ConfinedEdges as _;
 use tiebeam_cluster::services::Instance;
 use tiebeam_cluster::{Cluster, RequestError};
 use tiebeam_net::{Peer, Service};
@@ -62,6 +63,7 @@ impl Transport {
             .boxed()
         };
         cluster.serve(Service::GATEWAY, Arc::new(handler));
+        serve_confined_calls(&cluster, endpoints.clone());
         let tunnels = Tunnels::new();
         serve_tunnels(&cluster, tunnels.clone(), endpoints.clone());
         let body_memory = Semaphore::new(BODY_MEMORY_BYTES_MAX);
@@ -144,11 +146,32 @@ impl Transport {
     }
 }
 
+/// Begins to answer the calls of confined edges, which reach only public deployments.
+fn serve_confined_calls(cluster: &Cluster, endpoints: Endpoints) {
+    let handler = move |_, body: Bytes| {
+        let endpoints = endpoints.clone();
+        async move {
+            let call: Call = codec::decode(VERSION, &body).map_err(|error| format!("call can't be read: {error}"))?;
+            drop(body);
+
+            let name = (call.service.clone(), call.instance.clone());
+            let reply = match endpoints.check_exposed(&name, |exposure| exposure.takes_requests) {
+                Ok(()) => endpoints.handle(call).await,
+                Err(refusal) => Err(refusal),
+            };
+            Ok(codec::encode(VERSION, &reply).into())
+        }
+        .boxed()
+    };
+    cluster.serve_confined(Service::GATEWAY, Arc::new(handler));
+}
+
 /// Begins to serve the tunnels that other nodes open, each in a task.
 fn serve_tunnels(cluster: &Cluster, tunnels: Tunnels, endpoints: Endpoints) {
     let handler = move |peer: &Peer, frame: Bytes| {
         if let Some((tunnel, open)) = tunnels.receive(peer, &frame) {
-            drop(tiebeam_world::spawn("gateway.tunnel", remote::serve(endpoints.clone(), tunnel, open).boxed()));
+            let serving = remote::serve(endpoints.clone(), tunnel, open, peer.trust());
+            drop(tiebeam_world::spawn("gateway.tunnel", serving.boxed()));
         }
     };
     cluster.serve_frames(Service::GATEWAY, handler);

@@ -8,6 +8,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tiebeam_api::UnansweredNode;
 use tiebeam_api::model::{ModelReplica, ModelReplicaState, ModelSpec};
+use tiebeam_cluster::ConfinedEdges as _;
 use tiebeam_cluster::{Cluster, Member};
 use tiebeam_deployments::keys;
 use tiebeam_kv::Kv;
@@ -148,6 +149,7 @@ pub(crate) async fn reports(cluster: &Cluster, timeout: impl Fn(NodeId) -> Durat
     for (report, Member { node, name, .. }) in futures::stream::iter(requests).buffered(128).collect::<Vec<_>>().await {
         match report {
             Ok(report) => reports.by_node.extend(report.map(|report| (node, report))),
+            Err(_) if cluster.is_confined(node) => tracing::debug!(%node, "node is confined, and runs no models"),
             Err(error) => {
                 tracing::debug!(%node, %error, "node gave no report about its models");
                 reports.unanswered.push((node, UnansweredNode { node: name, reason: error.to_string() }));

@@ -24,7 +24,7 @@ const MODELS: ResourceKind =
 pub(crate) fn pages(store: &Store) -> Pages {
     Pages::from_iter([
         Page::with_state("models", Access::VIEWER, store, |store, context, at| list(store, context, at).boxed())
-            .in_navigation(Group::Data, "Models", None)
+            .in_navigation(Group::Applications, "Models", None)
             .in_application(|context| components(context).boxed()),
         Page::new("model", Access::VIEWER, |context, at| detail(context, at).boxed())
             .on_submit(Access::OPERATOR, |context, at, fields| change(context, at, fields).boxed()),

@@ -1,7 +1,7 @@
 //! Deployments in backups: one piece for each, with its versions, one for each of its modules, and its [`archives`].
 //! A deleted deployment has a piece if it has left data on a node.
 //! Assignments and drains name this cluster's nodes, so they are left out, and so are the
-//! states that instances hand over.
+//! states that instances hand over, and the runs of commands.
 
 mod archives;
 
@@ -11,7 +11,7 @@ use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use tiebeam_declared::StoreError;
-use tiebeam_deployments::{Deployment, Version, keys};
+use tiebeam_deployments::{Deployment, Runs, Version, keys};
 use tiebeam_files::FileStore;
 use tiebeam_kv::{Compare, Keys, KvError, Op, Revision, Txn};
 use tiebeam_subsystem::Context;
@@ -57,6 +57,8 @@ impl DeploymentBackup {
             let versions: Result<Vec<Version>, DamagedRecord> = below(keys::versions_of(&name)).map(decode).collect();
             let versions = versions.map_err(|_| unreadable(&name))?;
             deployment.failures.clear();
+            // Without its assignment, an unfinished run would start a second time.
+            deployment.runs = Runs::default();
 
             for sha256 in hashes(&versions) {
                 let module = below(keys::module(&name, sha256)).map(|part| &*part.value).collect::<Vec<_>>().concat();

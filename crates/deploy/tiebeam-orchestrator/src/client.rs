@@ -6,15 +6,17 @@ use std::time::Duration;
 use futures::FutureExt as _;
 use serde::de::DeserializeOwned;
 use tiebeam_admin::Problem;
-use tiebeam_api::deployment::{DeploymentDetails, DeploymentVersionView, DeploymentView, HostView, NAME_BYTES_MAX};
-use tiebeam_deployments::{Deployment, Question, Request, Scaling, Version, keys};
+use tiebeam_api::deployment::{
+    CommandRunView, DeploymentDetails, DeploymentVersionView, DeploymentView, HostView, NAME_BYTES_MAX,
+};
+use tiebeam_deployments::{Deployment, Outline, Question, Request, Supply, Version, describe_workload, keys};
 use tiebeam_gateway::{Wake, WakeError};
 use tiebeam_subsystem::{Context, OrchestratorClient};
 use tiebeam_wire::ClusterVersion;
 use tiebeam_world::{error_chain, now};
 
 use crate::records::Records;
-use crate::store::{DEPLOYMENTS, decode};
+use crate::store::DEPLOYMENTS;
 
 /// How long a question is repeated. That is enough for an election and the first reports to the new orchestrator.
 const QUESTION_TIMEOUT: Duration = Duration::from_secs(12);
@@ -74,6 +76,12 @@ impl Client {
         Ok(Some(details))
     }
 
+    /// Returns the runs of a deployment's commands, the unfinished ones with their nodes.
+    pub(crate) async fn runs_with_nodes(&self, name: &str) -> Result<Vec<CommandRunView>, Problem> {
+        let details: Option<DeploymentDetails> = self.ask(&Question::Details(name.to_owned())).await?;
+        Ok(details.map(|details| details.runs).unwrap_or_default())
+    }
+
     async fn ask<T: DeserializeOwned>(&self, question: &Question) -> Result<T, Problem> {
         self.records()?;
         let body = bytes::Bytes::from(serde_json::to_vec(question).map_err(Problem::internal)?);
@@ -96,12 +104,15 @@ impl Client {
         }
         let unavailable = |error: &dyn std::error::Error| WakeError::Unavailable(error_chain(error));
         let record = self.context.kv.get(&keys::deployment(&name)).await.map_err(|error| unavailable(&error))?;
-        let deployment: Deployment = decode(&record.ok_or(WakeError::Unknown)?).map_err(|error| unavailable(&error))?;
-        match deployment.scaling {
-            _ if deployment.is_deleted => Err(WakeError::Unknown),
-            Scaling::Fixed(0) => Err(WakeError::Stopped),
-            Scaling::Fixed(_) | Scaling::EachNode => Ok(()),
-            Scaling::ByLoad { .. } => {
+        let record = record.ok_or(WakeError::Unknown)?;
+        // The error of serde may quote a variable of the deployment.
+        let unreadable = |_| WakeError::Unavailable(format!("key {} can't be decoded", record.key));
+        let outline = Outline::decode(&record.value).map_err(unreadable)?;
+        match outline.supply {
+            Supply::Deleted => Err(WakeError::Unknown),
+            Supply::Stopped => Err(WakeError::Stopped),
+            Supply::Constant => Ok(()),
+            Supply::OnDemand => {
                 let body = serde_json::to_vec(&Request::Wake(name)).map_err(|error| unavailable(&error))?;
                 self.orchestrator.send(body.into(), WAKE_TIMEOUT).await.map(drop).map_err(WakeError::Unavailable)
             }
@@ -114,6 +125,6 @@ fn version_view(Version { number, spec, by, at_ms }: Version) -> DeploymentVersi
     view.version = number;
     view.by = by;
     view.at_ms = at_ms;
-    view.runs = spec.workload().map(|workload| workload.to_string()).unwrap_or_default();
+    view.runs = describe_workload(&spec);
     view
 }

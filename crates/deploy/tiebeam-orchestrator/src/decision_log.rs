@@ -60,6 +60,10 @@ impl DecisionLog {
 /// Logs a change that was sent to the key store.
 pub(crate) fn log_change(change: &Change) {
     match change {
+        Change::Assign(assignment) if assignment.run().is_some() => log_command(assignment, "command is to run"),
+        Change::Unassign(assignment) if assignment.run().is_some() => {
+            log_command(assignment, "command has ended, or is to stop");
+        }
         Change::Assign(assignment) if assignment.is_waiting => {
             log_assignment(assignment, "instance has a node, and waits for its turn or for its predecessor to stop");
         }
@@ -78,6 +82,12 @@ fn log_assignment(assignment: &Assignment, decision: &str) {
     let Assignment { id, node, deployment, instance, version, cause, .. } = assignment;
     let _span = span(deployment).entered();
     tracing::debug!(%deployment, instance, assignment = %id, %node, version, assigned_because = %cause, "{decision}");
+}
+
+fn log_command(assignment: &Assignment, decision: &str) {
+    let Assignment { id, node, deployment, version, .. } = assignment;
+    let _span = span(deployment).entered();
+    tracing::debug!(%deployment, run = assignment.run(), assignment = %id, %node, version, "{decision}");
 }
 
 fn log_record(record: &Deployment) {

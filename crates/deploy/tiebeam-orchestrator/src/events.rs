@@ -50,6 +50,7 @@ pub(crate) fn record_failed_update(context: &Context, name: &str, FailedUpdate {
 /// Records a stored decision of the planner about an instance.
 pub(crate) fn record_placement(context: &Context, change: &Change) {
     let (kind, Assignment { deployment, instance, version, .. }, cause) = match change {
+        Change::Assign(assignment) | Change::Unassign(assignment) if assignment.run().is_some() => return,
         Change::Assign(assignment) if !assignment.is_waiting => {
             (ASSIGNED_EVENT, assignment, Some(assignment.cause.to_string()))
         }

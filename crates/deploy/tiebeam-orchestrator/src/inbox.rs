@@ -6,11 +6,13 @@ use bytes::Bytes;
 use futures::FutureExt as _;
 use tiebeam_api::deployment::DeploymentView;
 use tiebeam_cluster::{Cluster, Service};
-use tiebeam_deployments::{Lag, LagSource, Question, Request};
+use tiebeam_deployments::{Lag, LagSource, Question, Request, TokenReport};
 use tiebeam_subsystem::OrchestratorClient;
 use tiebeam_wire::NodeId;
 use tiebeam_world::lock;
 use tokio::sync::{mpsc, oneshot};
+
+use crate::tokens::PendingCheck;
 
 /// How many reports and questions wait for the next round. Further ones are refused.
 pub(crate) const EVENTS_MAX: usize = 4_096;
@@ -20,6 +22,7 @@ pub(crate) enum Event {
     Request(Request),
     Lag(String, Lag),
     Question(Question, oneshot::Sender<Bytes>),
+    TokenCheck(PendingCheck),
 }
 
 /// The state that the orchestrator shares with the rest of its node.
@@ -80,12 +83,22 @@ impl Inbox {
             self.send(Event::Question(question, reply))?;
             return answer.await.map_err(|_| "the orchestrator was interrupted; its core's log says why".to_owned());
         }
+        if let Ok(token) = serde_json::from_slice(&body) {
+            self.check_token(from, token).await?;
+            return Ok(Bytes::new());
+        }
         let request = serde_json::from_slice(&body).map_err(|error| format!("request can't be decoded: {error}"))?;
         if matches!(&request, Request::Report(report) if report.node != from) {
             return Err(format!("node {} may report only about itself", from.0));
         }
         self.send(Event::Request(request))?;
         Ok(Bytes::new())
+    }
+
+    async fn check_token(&self, from: NodeId, token: TokenReport) -> Result<(), &'static str> {
+        let (reply, is_valid) = oneshot::channel();
+        self.send(Event::TokenCheck(PendingCheck { from, token, reply }))?;
+        if is_valid.await == Ok(true) { Ok(()) } else { Err("the token isn't valid yet") }
     }
 }
 

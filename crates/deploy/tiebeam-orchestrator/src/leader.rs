@@ -9,6 +9,7 @@ use tiebeam_cluster::Tier;
 use tiebeam_deployments::{Change, FailedUpdate, Planner, Question, Request, STEP_INTERVAL, keys};
 use tiebeam_kv::{KvState, Pair, Revision};
 use tiebeam_log::Group;
+use tiebeam_rights::INSTANCE_GRANTS_PREFIX;
 use tiebeam_subsystem::{Context, Replicas, drill};
 use tiebeam_wire::{ClusterVersion, GroupId, Instant};
 use tiebeam_world::{error_chain, now};
@@ -18,6 +19,7 @@ use crate::decision_log::{DecisionLog, log_change};
 use crate::events::{StateChanges, record_failed_update, record_placement};
 use crate::inbox::{EVENTS_MAX, Event, Inbox, Summary};
 use crate::store::{RoundError, decode, decode_deployment, store};
+use crate::tokens::Grants;
 
 /// The pause before a core that leads `meta` tries again to run the orchestrator.
 const STANDBY_PAUSE: Duration = Duration::from_millis(500);
@@ -80,6 +82,7 @@ async fn lead(context: &Context, meta: Group<KvState>, inbox: &Inbox) -> RoundEr
                 leader.fence = None;
                 logged = error;
                 leader.questions.clear();
+                leader.grants = Grants::default();
                 tiebeam_world::sleep(RETRY_PAUSE).await;
             }
         }
@@ -108,6 +111,7 @@ struct Leader<'a> {
     inbox: &'a Inbox,
     events: mpsc::Receiver<Event>,
     planner: Planner,
+    grants: Grants,
     /// None until there is a deployment, and after an error.
     fence: Option<Revision>,
     /// The revision of each deployment that the planner has, by key.
@@ -129,6 +133,7 @@ impl<'a> Leader<'a> {
             inbox,
             events: inbox.open(),
             planner: Planner::new(0, Vec::new(), now()),
+            grants: Grants::default(),
             fence: None,
             known: BTreeMap::new(),
             questions: Vec::new(),
@@ -171,6 +176,11 @@ impl<'a> Leader<'a> {
             self.read().await?;
         }
 
+        if let Some(fence) = self.fence {
+            self.grants.update(&self.planner, &self.meta, &self.context.kv, fence).await?;
+        }
+
+        self.grants.answer_checks();
         self.answer_questions()?;
         if now() >= self.summary_due {
             self.summary_due = now() + SUMMARY_INTERVAL;
@@ -187,13 +197,17 @@ impl<'a> Leader<'a> {
     /// Gives the planner the records that have changed, and takes the fence when it is first needed.
     async fn read(&mut self) -> Result<(), RoundError> {
         let list = |prefix| self.meta.read(|state| state.list(prefix).collect::<Vec<Pair>>());
-        let has_records = || !self.known.is_empty() || !list(keys::DEPLOYMENTS).is_empty();
+        // The last tokens may outlast the last deployment.
+        let has_records = || {
+            !self.known.is_empty() || !list(keys::DEPLOYMENTS).is_empty() || !list(INSTANCE_GRANTS_PREFIX).is_empty()
+        };
         if self.fence.is_none() && has_records() {
             let fence = self.context.kv.put(keys::FENCE, self.context.cluster.node().0.to_string()).await?;
             // A core that was deposed can write the key too, through the new leader.
             confirm(&self.meta).await?;
             let assignments = list(keys::ASSIGNMENTS).iter().map(decode).collect::<Result<_, _>>()?;
             self.planner.reload(fence.0, assignments, now());
+            self.grants = Grants::load(&list(INSTANCE_GRANTS_PREFIX));
             tracing::debug!(fence = fence.0, "orchestrator has taken the fence, and has read the assignments");
             self.known.values_mut().for_each(|revision| *revision = Revision(0));
             self.fence = Some(fence);
@@ -230,6 +244,7 @@ impl<'a> Leader<'a> {
             }
             Event::Lag(name, lag) => self.planner.set_lag(&name, lag, now()),
             Event::Question(question, reply) => self.questions.push((question, reply)),
+            Event::TokenCheck(check) => self.grants.add_check(check),
         }
     }
 
@@ -275,7 +290,7 @@ impl<'a> Leader<'a> {
             log_change(change);
             record_placement(self.context, change);
             match change {
-                Change::Assign(new) if !new.is_waiting => {
+                Change::Assign(new) if !new.is_waiting && new.run().is_none() => {
                     *placed.entry((&new.deployment, new.version, new.cause.to_string())).or_default() += 1;
                 }
                 Change::Update { deployment, .. } => {

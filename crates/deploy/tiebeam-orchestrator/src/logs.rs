@@ -7,6 +7,7 @@ use futures::{StreamExt as _, stream};
 use tiebeam_admin::{Call, Problem};
 use tiebeam_api::deployment::{HostView, LogLineView, LogPage};
 use tiebeam_api::operations::GetDeploymentLogs;
+use tiebeam_cluster::ConfinedEdges as _;
 use tiebeam_cluster::{Cluster, RequestError, Service};
 use tiebeam_deployments::{LOG_LINES_MAX, LogLine, LogRequest};
 use tiebeam_kv::Revision;
@@ -27,22 +28,36 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 /// Asks the nodes that have run the deployment, and others up to [`NODES_MAX`], and merges their lines into one page.
 /// The page names the nodes that don't answer.
 pub(crate) async fn logs(client: Client, _: Call, request: GetDeploymentLogs) -> Result<LogPage, Problem> {
-    let GetDeploymentLogs { name, instance, after, limit, .. } = request;
+    let GetDeploymentLogs { name, instance, version, run, after, limit, .. } = request;
     let limit = limit.unwrap_or(LINES_DEFAULT);
     if !(1..=LOG_LINES_MAX).contains(&limit) {
         return Err(Problem::invalid(format!("limit is {limit}, expected 1 to {LOG_LINES_MAX}")));
     }
     let mut merger = Merger::new(after.as_deref(), limit)?;
     let (deployment, Revision(created)) = client.records()?.get_with_creation(&name).await?;
-    let failures = deployment.failures;
+    if let Some(version) = version.filter(|version| !(1..=deployment.newest).contains(version)) {
+        return Err(Problem::not_found(format!("{name} has no version {version}; hint: tiebeam deploy status {name}")));
+    }
+
+    let run_nodes: Vec<_> = deployment.runs.all().filter_map(|run| run.end.as_ref()?.node.as_ref()).collect();
     let has_run = |host: &HostView| {
-        host.instances.contains_key(&name) || failures.iter().any(|failure| failure.node.0 == host.node)
+        host.instances.contains_key(&name)
+            || deployment.failures.iter().any(|failure| failure.node.0 == host.node)
+            || host.up && run_nodes.contains(&&host.name)
     };
     let (mut hosts, others): (Vec<_>, Vec<_>) = client.hosts().await?.into_iter().partition(has_run);
-    hosts.extend(others.into_iter().filter(|host| host.up).take(NODES_MAX.saturating_sub(hosts.len())));
+    // A confined edge could invent the output of a deployment that is kept away from it.
+    let cluster = &client.context.cluster;
+    let may_have_run =
+        |host: &HostView| !cluster.is_confined(NodeId(host.node)) || deployment.admits_confined(&host.name);
+    hosts.extend(
+        others.into_iter().filter(|host| host.up && may_have_run(host)).take(NODES_MAX.saturating_sub(hosts.len())),
+    );
 
     let ask_host = |host: HostView| {
-        let request = LogRequest { deployment: name.clone(), created, instance, after: merger.after(host.node), limit };
+        let after = merger.after(host.node);
+        let run = run.clone();
+        let request = LogRequest { deployment: name.clone(), created, instance, after, limit, version, run };
         ask(&client.context.cluster, host, request)
     };
     let requests: Vec<_> = hosts.into_iter().map(ask_host).collect();
@@ -56,6 +71,9 @@ pub(crate) async fn logs(client: Client, _: Call, request: GetDeploymentLogs) ->
     }
 
     let mut page = merger.finish();
+    // Nodes of earlier releases answer with all their lines.
+    page.lines.retain(|line| version.is_none_or(|version| line.version == version));
+    page.lines.retain(|line| run.is_none() || line.run == run);
     page.unreachable = unreachable;
     Ok(page)
 }
@@ -111,12 +129,13 @@ impl Merger {
     fn add(&mut self, host: &HostView, lines: Vec<LogLine>) {
         // The lines of one node must stay in their order, even if its clock has gone back.
         let mut time = i64::MIN;
-        for LogLine { sequence, at_ms, instance, version, text } in lines {
+        for LogLine { sequence, at_ms, instance, version, text, run } in lines {
             let mut line = LogLineView::default();
             line.at_ms = at_ms;
             line.instance = instance;
             line.version = version;
             line.text = text;
+            line.run = run;
             line.node.clone_from(&host.name);
             time = time.max(at_ms);
             self.lines.insert((time, host.node, sequence), line);

@@ -67,6 +67,7 @@ pub(crate) fn operations(client: &Client, topics: &Topics) -> Operations {
         .with_state(client, hosts)
         .with_state(client, drain)
         .with_state(client, cancel_drain)
+        .merge(crate::runs::operations(client))
         .merge(crate::files::operations(&client.context, topics))
 }
 

@@ -57,6 +57,8 @@ impl fmt::Debug for Orchestrator {
 impl Subsystem for Orchestrator {
     fn supervise(&mut self, tree: &Tree) {
         let Some(replicas) = self.replicas.clone() else { return };
+        crate::confined::serve(&self.client.context, &self.topics, tree);
+
         let context = self.client.context.clone();
         let topics = self.topics.clone();
         let inbox = self.inbox.clone();

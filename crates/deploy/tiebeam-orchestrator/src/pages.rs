@@ -1,19 +1,24 @@
 //! The dashboard's pages of deployments.
 
+mod charts;
+mod versions;
+
 use std::time::Duration;
 
 use futures::FutureExt as _;
+use futures::future::join;
 use maud::{Markup, html};
 use tiebeam_admin::Access;
+use tiebeam_api::Operation as _;
 use tiebeam_api::deployment::{DeploymentDetails, DeploymentState, DeploymentView, LogPage};
 use tiebeam_api::operations::{
     DeleteDeployment, GetDeploymentLogs, GetServiceSpec, ListDeployments, RestartDeployment, RollBackDeployment,
     ScaleDeployment,
 };
-use tiebeam_dashboard::elements::{Tone, empty, state, time, time_of_day};
+use tiebeam_dashboard::elements::{Tone, empty, state, time_of_day};
 use tiebeam_dashboard::{
     Actions, Address, Component, Context, Done, Fields, Group, Page, PageError, Pages, ResourceKind, View, link,
-    resource,
+    metric_charts, resource,
 };
 
 use crate::client::Client;
@@ -38,7 +43,7 @@ const KIND: ResourceKind = ResourceKind::new("deployments")
 pub(crate) fn pages(client: &Client) -> Pages {
     Pages::from_iter([
         Page::with_state("deployments", Access::VIEWER, client, |client, _, at| list(client, at).boxed())
-            .in_navigation(Group::Nodes, "Deployments", Some('e'))
+            .in_navigation(Group::Applications, "Deployments", Some('e'))
             .in_application(|context| components(context).boxed()),
         Page::with_state("deployment", Access::VIEWER, client, |client, context, at| {
             detail(client, context, at).boxed()
@@ -85,21 +90,28 @@ async fn detail(client: Client, context: &Context, address: &Address) -> Result<
 
     let instance: Option<u32> = address.number("instance")?;
     let lines = context.ask(GetDeploymentLogs::new(name).instance(instance).limit(LOG_LINES));
-    let logs = match tiebeam_world::timeout(LOG_TIMEOUT, lines).await {
+    let charts = charts::of(&client.records()?.get(name).await?.spec());
+    let (lines, charts) =
+        join(tiebeam_world::timeout(LOG_TIMEOUT, lines), metric_charts::section(context, address, &charts)).await;
+    let logs = match lines {
         Ok(Ok(page)) => logs(address, &page),
         Ok(Err(PageError::Forbidden(_))) => html! { p.soft { "The logs need the role operator." } },
         Ok(Err(error)) => html! { p.problem { (error) } },
         Err(_) => html! { p.problem { "The nodes haven't answered in time." } },
     };
 
+    let may_read_specs = context.has_role(GetServiceSpec::DECLARATION.role);
+    let stored = if may_read_specs { Some(client.records()?.versions(name).await?) } else { None };
+
     let spec = resource::spec(context, address, GetServiceSpec::new(name)).await;
     let view = resource::view(context, "deployments", name).await;
     Ok(view
         .part("summary", summary(&details))
         .part("actions", html! { (actions(context, &details)) dl.facts { (resource::data_flow("deployments", name)) } })
+        .part("charts", charts?)
         .part("instances", instances(address, &details))
+        .part("versions", versions::table(&details, stored.as_deref()))
         .part("logs", html! { h2 { "Logs" } (logs) })
-        .part("versions", versions(&details))
         .part("spec", spec))
 }
 
@@ -152,7 +164,7 @@ fn logs(address: &Address, page: &LogPage) -> Markup {
         @for node in &page.unreachable { p { (state(Tone::Warning, "No answer")) " from " (node) } }
         @if page.lines.is_empty() { p.soft { "There is no output." } } @else {
             pre.log tabindex="0" { span { @for line in &page.lines {
-                span.soft { (time_of_day(line.at_ms)) " " (line.node) " #" (line.instance) } " " (line.text) "\n"
+                span.soft { (time_of_day(line.at_ms)) " " (line.node) " " (line.writer()) } " " (line.text) "\n"
             } } }
             p.soft { code { "tiebeam deploy logs " (address.get("name").unwrap_or_default()) } " also has the lines before the last " (LOG_LINES) "." }
         }
@@ -176,7 +188,7 @@ fn table(deployments: &[DeploymentView]) -> Markup {
                 td.n { (deployment.healthy) " of " (deployment.desired) }
                 td.n { (deployment.version) }
                 td.mono { (deployment.runs) }
-                td { (deployment.scaling) }
+                td { @if deployment.scaling == "fixed" { (deployment.desired) } @else { (deployment.scaling) } }
             } } }
         } }
     }
@@ -199,7 +211,8 @@ fn summary(details: &DeploymentDetails) -> Markup {
         @if !details.data.is_empty() {
             p { "Its data is on:" @for node in details.data.keys() { " " code { (node) } } }
         }
-        @if let Some(failed) = &details.deployment.rolled_back {
+        // A version that was rolled back is among the problems above.
+        @if let Some(failed) = details.deployment.rolled_back.as_ref().filter(|it| it.version == details.deployment.version) {
             p { (state(Tone::Warning, &format!("Version {} has failed", failed.version))) " " (failed.reason) }
         }
         @for unplaced in &details.unplaced {
@@ -228,27 +241,12 @@ fn instances(address: &Address, details: &DeploymentDetails) -> Markup {
                         @if let Some(reason) = &instance.unlimited_memory { div.soft { "No memory limit: " (reason) } }
                         @for name in &instance.outdated_secrets { div.soft { "It has the former value of " (name) } }
                     }
-                    td.w { (instance.node) @if let Some(address) = &instance.address { div.soft { (address) } } }
+                    td.w { a href=(link("node", &[("name", &instance.node)])) { (instance.node) } @if let Some(address) = &instance.address { div.soft { (address) } } }
                     td.n { (instance.version) }
                     td.n { (instance.restarts) }
                     td.n { a href={ (address.with(&[("instance", &instance.instance.to_string())])) "#logs" } { "Logs" } }
                 } } }
             } }
         }
-    }
-}
-
-fn versions(details: &DeploymentDetails) -> Markup {
-    html! {
-        h2 { "Versions" }
-        div.scroll { table {
-            thead { tr { th.n { "Version" } th { "Runs" } th { "Applied" } th { "By" } } }
-            tbody { @for version in &details.versions { tr data-key=(version.version) {
-                td.n { (version.version) }
-                td.mono { (version.runs) @if let Some(digest) = &version.image_digest { div.soft { (digest) } } }
-                td { (time(version.at_ms)) }
-                td { (version.by) }
-            } } }
-        } }
     }
 }

@@ -88,6 +88,13 @@ impl Provider for DeploymentProvider {
         })
     }
 
+    fn was_rolled_back<'a>(&'a self, name: &'a str) -> Outcome<'a, bool> {
+        Box::pin(async move {
+            let stored = self.client.context.store(&DEPLOYMENTS).read(name).await?.decode::<Deployment>()?;
+            Ok(stored.is_some_and(|deployment| deployment.awaits_action()))
+        })
+    }
+
     fn apply<'a>(&'a self, call: &'a Call, name: &'a str, spec: &'a Value) -> Outcome<'a, AppliedResource> {
         Box::pin(async move {
             let spec = ServiceSpec::from_json(&named(name, spec)?).map_err(Problem::invalid)?;

@@ -183,6 +183,29 @@ impl<'a> Records<'a> {
         }
     }
 
+    /// Changes the runs of a deployment, and returns whether they differ. The deployment keeps its last author.
+    pub(crate) async fn edit_runs(
+        self,
+        name: &str,
+        change: impl Fn(&mut Deployment) -> Result<(), Problem>,
+    ) -> Result<bool, Problem> {
+        let mut attempts = Attempts::new(&DEPLOYMENTS, name);
+        loop {
+            let entry = self.store().read(name).await?;
+            let mut deployment: Deployment = entry.require()?;
+            let before = deployment.runs.clone();
+            change(&mut deployment)?;
+            if deployment.runs == before {
+                return Ok(false);
+            }
+
+            if self.store().commit(Write::put(&entry, encode(&deployment)?)).await?.is_some() {
+                return Ok(true);
+            }
+            attempts.back_off().await?;
+        }
+    }
+
     /// Marks a deployment as deleted. The orchestrator removes it when its instances have stopped.
     pub(crate) async fn delete(self, name: &str, by: &str) -> Result<AppliedView, Problem> {
         let mut attempts = Attempts::new(&DEPLOYMENTS, name);
@@ -279,6 +302,11 @@ impl<'a> Records<'a> {
 /// Refuses a spec that some core of a cluster at `version` may be unable to read.
 pub(crate) fn check_version(spec: &ServiceSpec, version: ClusterVersion) -> Result<(), Problem> {
     let name = &spec.name;
+    let newest = spec.added_tables().find(|table| ServiceSpec::LATER_TABLES.contains(table));
+    if let Some(table) = newest.filter(|_| version < ClusterVersion::V5) {
+        let reason = format!("the table [{table}] of {name} needs cluster version 5; hint: tiebeam upgrade finalize");
+        return Err(Problem::conflict(reason));
+    }
     if let Some(table) = spec.added_tables().next().filter(|_| version < ClusterVersion::V4) {
         let reason = format!("the table [{table}] of {name} needs cluster version 4; hint: tiebeam upgrade finalize");
         return Err(Problem::conflict(reason));
@@ -307,7 +335,7 @@ fn encode(record: &impl Serialize) -> Result<Vec<u8>, Problem> {
 
 #[cfg(test)]
 mod tests {
-    use tiebeam_api::deployment::DataSpec;
+    use tiebeam_api::deployment::{CommandSpec, DataSpec};
 
     use super::*;
 
@@ -318,6 +346,22 @@ mod tests {
         spec.data = Some(DataSpec::default());
         assert!(check_version(&spec, ClusterVersion::V3).unwrap_err().to_string().contains("[data]"));
         assert!(check_version(&spec, ClusterVersion::V4).is_ok());
+    }
+
+    #[test]
+    fn rights_need_cluster_version_5() {
+        let mut spec = ServiceSpec::default();
+        spec.rights = Some(Vec::new());
+        assert!(check_version(&spec, ClusterVersion::V4).unwrap_err().to_string().contains("rights"));
+        assert!(check_version(&spec, ClusterVersion::V5).is_ok());
+    }
+
+    #[test]
+    fn pre_deploy_needs_cluster_version_5() {
+        let mut spec = ServiceSpec::default();
+        spec.pre_deploy = Some(CommandSpec::new(["a"]));
+        assert!(check_version(&spec, ClusterVersion::V4).unwrap_err().to_string().contains("[pre_deploy]"));
+        assert!(check_version(&spec, ClusterVersion::V5).is_ok());
     }
 
     #[test]

@@ -66,6 +66,15 @@ impl Site {
         }
     }
 
+    /// As [`Site::node`], for a confined edge.
+    pub fn confined_edge(&self, id: u64) -> NodeFile {
+        let file = self.node(id, Role::Edge);
+        let identity =
+            Identity { node: NodeId(id), name: file.name.clone(), role: Role::Edge, cluster: CLUSTER.to_owned() };
+        self.authority.issue_confined(identity).unwrap().write(&self.path("certs")).unwrap();
+        file
+    }
+
     /// Prepares cores 1 to `N`, of which the first `founders` found the cluster.
     pub fn cores<const N: usize>(&self, founders: usize) -> [NodeFile; N] {
         let mut files: [NodeFile; N] = std::array::from_fn(|index| self.node(index as u64 + 1, Role::Core));

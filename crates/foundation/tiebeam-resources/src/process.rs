@@ -1,6 +1,6 @@
 //! Reads what single processes use from `/proc` (proc(5)). The functions return `None` if there is none.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::time::Duration;
 
@@ -32,15 +32,56 @@ pub fn cpu_time() -> Option<Duration> {
 /// allowed.
 #[must_use]
 pub fn group_cpu_times() -> BTreeMap<u32, Duration> {
-    let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
-    let processes = entries.filter(|entry| entry.file_name().as_encoded_bytes().iter().all(u8::is_ascii_digit));
     let mut groups = BTreeMap::new();
-    for text in processes.filter_map(|process| fs::read(process.path().join("stat")).ok()) {
-        if let Some(stat) = Stat::parse(&String::from_utf8_lossy(&text)) {
-            *groups.entry(stat.group).or_default() += stat.own + stat.children;
-        }
+    for stat in read_stats().values() {
+        *groups.entry(stat.group).or_default() += stat.own + stat.children;
     }
     groups
+}
+
+/// What the processes of a program use together.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+#[doc(hidden)]
+pub struct ProgramUsage {
+    /// How long they have computed, with the children that they have waited for.
+    pub cpu_time: Duration,
+    /// The sum of their resident memory. A page that several of them share counts for each.
+    pub memory_bytes: u64,
+}
+
+/// Returns what each process group uses with its descendants, by the group's id. Descendants count because some
+/// servers, such as PostgreSQL, give each child a group of its own. This blocks like [`group_cpu_times`].
+#[must_use]
+#[doc(hidden)]
+pub fn program_usages() -> BTreeMap<u32, ProgramUsage> {
+    add_to_ancestors(&read_stats())
+}
+
+fn add_to_ancestors(processes: &BTreeMap<u32, Stat>) -> BTreeMap<u32, ProgramUsage> {
+    let mut usages = BTreeMap::<u32, ProgramUsage>::new();
+    for stat in processes.values() {
+        let lineage = std::iter::successors(Some(stat), |stat| processes.get(&stat.parent));
+        // The processes aren't read at once, so an id that was used again meanwhile can close a circle.
+        let groups: BTreeSet<u32> = lineage.take(processes.len()).map(|ancestor| ancestor.group).collect();
+
+        for group in groups {
+            let usage = usages.entry(group).or_default();
+            usage.cpu_time += stat.own + stat.children;
+            usage.memory_bytes += stat.resident_pages * rustix::param::page_size() as u64;
+        }
+    }
+    usages
+}
+
+/// Reads all processes, by their ids.
+fn read_stats() -> BTreeMap<u32, Stat> {
+    let read = |entry: fs::DirEntry| {
+        let id = entry.file_name().to_str()?.parse().ok()?;
+        let text = fs::read(entry.path().join("stat")).ok()?;
+        Some((id, Stat::parse(&String::from_utf8_lossy(&text))?))
+    };
+    fs::read_dir("/proc").into_iter().flatten().flatten().filter_map(read).collect()
 }
 
 /// Returns the number of files and sockets that this process has open.
@@ -76,12 +117,14 @@ pub fn open_files_exhausted() -> Option<String> {
     }
 }
 
-/// The process group and the CPU times in `/proc/PID/stat`.
+/// The parent, the process group, the CPU times and the memory in `/proc/PID/stat`.
 #[derive(Debug, PartialEq, Eq)]
 struct Stat {
+    parent: u32,
     group: u32,
     own: Duration,
     children: Duration,
+    resident_pages: u64,
 }
 
 impl Stat {
@@ -90,7 +133,13 @@ impl Stat {
         let fields: Vec<&str> = text.rsplit(')').next()?.split_whitespace().collect();
         let number = |field: usize| fields.get(field - 3)?.parse::<u64>().ok();
         let time = |user, system| Some(Duration::from_millis((number(user)? + number(system)?) * TICK_MS));
-        Some(Self { group: number(5)?.try_into().ok()?, own: time(14, 15)?, children: time(16, 17)? })
+        Some(Self {
+            parent: number(4)?.try_into().ok()?,
+            group: number(5)?.try_into().ok()?,
+            own: time(14, 15)?,
+            children: time(16, 17)?,
+            resident_pages: number(24)?,
+        })
     }
 }
 
@@ -100,11 +149,30 @@ mod tests {
 
     #[test]
     fn name_of_a_program_may_have_spaces_and_parentheses() {
-        let stat = Stat::parse("71 (a) b (c) S 1 70 69 0 -1 4194304 9 0 0 0 120 30 7 3 20 0 1 0 5\n");
+        let stat = Stat::parse("71 (a) b (c) S 1 70 69 0 -1 4194304 9 0 0 0 120 30 7 3 20 0 1 0 5 8192 2\n");
         assert_eq!(
             stat,
-            Some(Stat { group: 70, own: Duration::from_millis(1500), children: Duration::from_millis(100) })
+            Some(Stat {
+                parent: 1,
+                group: 70,
+                own: Duration::from_millis(1500),
+                children: Duration::from_millis(100),
+                resident_pages: 2
+            })
         );
+    }
+
+    #[test]
+    fn program_has_its_orphans_and_the_children_that_left_its_group() {
+        let second = Duration::from_secs(1);
+        let stat = |parent, group| Stat { parent, group, own: second, children: Duration::ZERO, resident_pages: 1 };
+        let program = [(10, stat(2, 10)), (11, stat(1, 10)), (12, stat(10, 12)), (13, stat(12, 12))];
+        let others = [(2, stat(1, 2)), (20, stat(21, 20)), (21, stat(20, 20))];
+        let usages = add_to_ancestors(&program.into_iter().chain(others).collect());
+
+        let memory_bytes = 4 * rustix::param::page_size() as u64;
+        assert_eq!(usages[&10], ProgramUsage { cpu_time: 4 * second, memory_bytes });
+        assert_eq!(usages[&20].cpu_time, 2 * second);
     }
 
     #[test]

@@ -11,10 +11,12 @@ mod files;
 mod lines;
 mod rollouts;
 mod search;
+mod single;
 #[cfg(test)]
 mod tests;
 mod variables;
 
+use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
@@ -22,17 +24,20 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use clap::Args;
 use tiebeam_api::declared::Plan;
-use tiebeam_api::operations::PlanResources;
+use tiebeam_api::operations::{GetCluster, PlanResources};
 
 use self::files::Application;
 use self::rollouts::Rollouts;
 use self::variables::VariableArgs;
 use crate::arguments;
 use crate::http::{self, Node};
-use crate::output::Output;
+use crate::output::{Output, printable};
 
 /// The exit status of `tiebeam diff` if the cluster differs. The lower ones stand for errors.
 const DIFFERS: u8 = 4;
+
+/// How long the command waits for the name of the cluster. The answer also waits for nodes that are silent.
+const NAME_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The arguments of `tiebeam apply`.
 #[derive(Debug, Args)]
@@ -94,7 +99,8 @@ pub struct ExportArgs {
 
 #[derive(Debug, Args)]
 pub(crate) struct KindArgs {
-    /// Files, directories with tiebeam.toml and *.tiebeam.toml, or - for standard input.
+    /// Files, directories with tiebeam.toml and *.tiebeam.toml, or - for standard input. A file may also have a single
+    /// deployment, route, bridge, schedule or model.
     #[arg(required = true, value_name = "PATH")]
     paths: Vec<PathBuf>,
     #[command(flatten)]
@@ -116,6 +122,7 @@ pub fn apply(args: ApplyArgs) -> Result<ExitCode> {
     let application = Application::read(&args.files.paths, &args.files.variables)?;
     let node = args.node.node()?;
     http::exit_code(plan(&node, &application, args.ownership).and_then(|plan| {
+        name_cluster(&node, "applying to");
         if !args.delete_data {
             check_keeps_data(&plan)?;
         }
@@ -132,10 +139,13 @@ pub fn apply(args: ApplyArgs) -> Result<ExitCode> {
 /// Runs `tiebeam diff`.
 pub fn diff(args: DiffArgs) -> Result<ExitCode> {
     let application = Application::read(&args.files.paths, &args.files.variables)?;
-    let plan = match plan(&args.node.node()?, &application, args.ownership) {
+    let node = args.node.node()?;
+    let plan = match plan(&node, &application, args.ownership) {
         Ok(plan) => plan,
         Err(error) => return http::exit_code(Err(error)),
     };
+
+    name_cluster(&node, "comparing with");
     for change in &plan.changes {
         let mut differences = difference::of(change);
         if !args.show_secrets {
@@ -185,6 +195,16 @@ fn plan(node: &Node, application: &Application, ownership: Ownership) -> Result<
     let plan = changes::retry(changes::BUSY, || node.try_send(request.clone()))?;
     files::report(plan.errors.iter().map(|error| application.locate(&error.id, &error.message)).collect())?;
     Ok(plan)
+}
+
+/// Says on standard error which cluster is meant, since a context or a variable may have chosen it.
+fn name_cluster(node: &Node, activity: &str) {
+    let cluster = match node.clone().timeout(NAME_TIMEOUT).send(GetCluster::new()) {
+        Ok(view) => format!("cluster {}", view.cluster),
+        Err(_) => "the cluster".to_owned(),
+    };
+    // A closed standard error must not prevent the changes.
+    let _ = writeln!(std::io::stderr(), "{}", printable(&format!("{activity} {cluster} at {}", node.name())));
 }
 
 fn check_keeps_data(plan: &Plan) -> Result<()> {

@@ -32,9 +32,9 @@ pub enum CaCommand {
         /// Where the authority is.
         #[arg(long, default_value = "ca")]
         dir: PathBuf,
-        /// What the bearer may do: core, edge or admin.
+        /// What the bearer may do: core, edge, confined-edge or admin.
         #[arg(long)]
-        role: Role,
+        role: IssuedRole,
         /// The node's name, at most 16 lower-case letters, digits or hyphens.
         #[arg(long)]
         name: String,
@@ -84,6 +84,27 @@ pub enum CaCommand {
     },
 }
 
+/// The role in a certificate.
+#[derive(Clone, Copy, Debug)]
+pub enum IssuedRole {
+    /// A core, an edge or an administrator.
+    Trusted(Role),
+    /// An edge that gets only the work that is assigned to it.
+    ConfinedEdge,
+}
+
+impl std::str::FromStr for IssuedRole {
+    type Err = anyhow::Error;
+
+    fn from_str(text: &str) -> Result<Self> {
+        if text == "confined-edge" {
+            return Ok(Self::ConfinedEdge);
+        }
+        let unknown = |_| anyhow::anyhow!("role is {text:?}, expected core, edge, confined-edge or admin");
+        text.parse().map(Self::Trusted).map_err(unknown)
+    }
+}
+
 /// Runs `tiebeam ca`.
 pub fn run(command: CaCommand) -> Result<()> {
     match command {
@@ -103,7 +124,12 @@ pub fn run(command: CaCommand) -> Result<()> {
         }
         CaCommand::Issue { dir, role, name, id, cluster } => {
             let authority = Authority::load(&dir)?;
-            drop(authority.issue(Identity { node: NodeId(id), name, role, cluster })?.write(&dir)?);
+            let identity = |role| Identity { node: NodeId(id), name, role, cluster };
+            let issued = match role {
+                IssuedRole::Trusted(role) => authority.issue(identity(role))?,
+                IssuedRole::ConfinedEdge => authority.issue_confined(identity(Role::Edge))?,
+            };
+            drop(issued.write(&dir)?);
         }
     }
     Ok(())

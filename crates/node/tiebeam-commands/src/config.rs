@@ -178,7 +178,7 @@ impl Node {
     }
 
     /// Returns the settings at and below `path` that have a value, in order of path.
-    fn settings(&self, path: &str, node: Option<&str>) -> Result<Vec<SettingView>> {
+    pub(crate) fn settings(&self, path: &str, node: Option<&str>) -> Result<Vec<SettingView>> {
         let path = path.trim_end_matches('/');
         let mut settings = Vec::new();
         self.for_each_pair(ROWS_PREFIX, |pair| {

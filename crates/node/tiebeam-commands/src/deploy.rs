@@ -1,6 +1,8 @@
 //! `tiebeam deploy`: applies, shows, scales and deletes deployments.
 
 pub(crate) mod file;
+mod roll_back;
+mod runs;
 pub(crate) mod wait;
 mod watch;
 
@@ -20,6 +22,8 @@ use tiebeam_api::operations::{
     ListHosts, ReleaseInstances, RestartDeployment, RollBackDeployment, ScaleDeployment,
 };
 
+pub use self::roll_back::{RollBackArgs, roll_back};
+use self::runs::RunArgs;
 use self::wait::{WaitArgs, pause};
 pub use self::watch::Watch;
 use crate::application::{apply_file, declares};
@@ -63,8 +67,8 @@ enum DeployCommand {
     #[command(after_help = "Example: tiebeam deploy status resize")]
     #[command(visible_alias = "show")]
     Status {
-        /// The deployment's name, as `tiebeam deploy list` prints it.
-        name: String,
+        /// The deployment's name. Without it, all deployments are listed.
+        name: Option<String>,
     },
     /// Set the number of instances, and wait until they run.
     #[command(after_help = "Example: tiebeam deploy scale resize 5")]
@@ -79,6 +83,18 @@ enum DeployCommand {
     /// Print the last lines that the instances have written.
     #[command(after_help = "Example: tiebeam deploy logs resize --follow")]
     Logs(LogsArgs),
+    /// Run a command once with a deployment's files, variables and secrets. Prints its output, and exits with its
+    /// status. Ctrl-C cancels it.
+    #[command(after_help = "Example: tiebeam deploy run shop -- python3 manage.py showmigrations")]
+    Run(RunArgs),
+    /// Stop a run of a command, and wait until it has ended.
+    #[command(after_help = "Example: tiebeam deploy cancel shop run-3fa85f64")]
+    Cancel {
+        /// The deployment's name, as `tiebeam deploy list` prints it.
+        name: String,
+        /// The id of the run, as `tiebeam deploy status` prints it.
+        run: String,
+    },
     /// Return to an earlier version, and wait until it runs.
     #[command(after_help = "Example: tiebeam deploy roll-back resize 3")]
     RollBack {
@@ -134,6 +150,12 @@ struct LogsArgs {
     /// Only the instance with this number.
     #[arg(long)]
     instance: Option<u32>,
+    /// Only this version, also if it has failed.
+    #[arg(long)]
+    version: Option<u64>,
+    /// Only the run of a command with this id, as `tiebeam deploy status` prints it.
+    #[arg(long, conflicts_with = "instance")]
+    run: Option<String>,
     /// How many of the last lines are printed, at most 1,000.
     #[arg(long, default_value_t = 100)]
     limit: u32,
@@ -144,7 +166,11 @@ struct LogsArgs {
 
 /// Runs `tiebeam deploy`.
 pub fn run(args: DeployArgs) -> Result<ExitCode> {
-    http::exit_code(execute(&args.node.node()?, args.command, args.output))
+    let node = args.node.node()?;
+    match args.command {
+        DeployCommand::Run(run) => runs::run(&node, run, args.output).or_else(|error| http::exit_code(Err(error))),
+        command => http::exit_code(execute(&node, command, args.output)),
+    }
 }
 
 /// Applies the deployments in a file of an application. Like `tiebeam apply`, it doesn't wait for their instances.
@@ -162,13 +188,17 @@ fn execute(node: &Node, command: DeployCommand, output: Output) -> Result<()> {
     let has_target = matches!(command, DeployCommand::Release { target: Some(_), .. });
 
     let (applied, name, wait) = match command {
-        DeployCommand::List => {
+        DeployCommand::List | DeployCommand::Status { name: None } => {
             let deployments = node.send(ListDeployments::new())?;
             crate::resource::warn_of_unreadable(node, "deployments");
             return show_deployments(output, &deployments);
         }
-        DeployCommand::Status { name } => return show_details(node, output, &node.send(GetDeployment::new(name))?),
+        DeployCommand::Status { name: Some(name) } => {
+            return show_details(node, output, &node.send(GetDeployment::new(name))?);
+        }
         DeployCommand::Logs(args) => return logs(node, &args, output),
+        DeployCommand::Run(_) => unreachable!("it has its own exit status, so `run` handles it"),
+        DeployCommand::Cancel { name, run } => return runs::cancel(node, &name, &run, output),
         DeployCommand::Delete { name, forget_data, wait } => {
             node.send(DeleteDeployment::new(&name).forget_data(forget_data.then_some(true)))?;
             warn_of_dependents(node, "deployments", &name);
@@ -284,16 +314,18 @@ fn describe_deletion(name: &str, wait: WaitArgs, output: Output) -> String {
 }
 
 fn logs(node: &Node, args: &LogsArgs, output: Output) -> Result<()> {
-    let request = GetDeploymentLogs::new(&args.name).instance(args.instance);
+    let request =
+        GetDeploymentLogs::new(&args.name).instance(args.instance).version(args.version).run(args.run.clone());
     let mut page = node.send(request.clone().limit(args.limit))?;
     let mut warned = Vec::new();
 
     loop {
         for line in &page.lines {
-            let LogLineView { node, instance, version, text, .. } = line;
+            let LogLineView { node, version, text, .. } = line;
+            let writer = line.writer();
             let line = match output {
                 Output::Json => serde_json::to_string(line)?,
-                Output::Table => printable(&format!("{} {node} #{instance} v{version}: {text}", time(line.at_ms))),
+                Output::Table => printable(&format!("{} {node} {writer} v{version}: {text}", time(line.at_ms))),
             };
             writeln!(stdout(), "{line}")?;
         }
@@ -320,24 +352,29 @@ fn logs(node: &Node, args: &LogsArgs, output: Output) -> Result<()> {
     }
 }
 
-fn show_deployments(output: Output, deployments: &[DeploymentView]) -> Result<()> {
+pub(crate) fn show_deployments(output: Output, deployments: &[DeploymentView]) -> Result<()> {
     show(output, &["name", "runs", "version", "state", "healthy", "count", "waiting for"], deployments, |view| {
         let version = view.version.to_string();
         let state = view.state.to_string();
         let healthy = format!("{} of {}", view.healthy, view.desired);
-        [view.name.clone(), view.runs.clone(), version, state, healthy, view.scaling.clone(), view.waiting_for.clone()]
+        [view.name.clone(), view.runs.clone(), version, state, healthy, describe_count(view), view.waiting_for.clone()]
     })
 }
 
-fn show_details(node: &Node, output: Output, details: &DeploymentDetails) -> Result<()> {
+/// Returns the number of instances if it is fixed, and otherwise how it is chosen.
+fn describe_count(view: &DeploymentView) -> String {
+    if view.scaling == "fixed" { view.desired.to_string() } else { view.scaling.clone() }
+}
+
+pub(crate) fn show_details(node: &Node, output: Output, details: &DeploymentDetails) -> Result<()> {
     if output == Output::Json {
         return Ok(writeln!(stdout(), "{}", serde_json::to_string(details)?)?);
     }
 
-    let DeploymentView { name, runs, version, state, healthy, desired, scaling, .. } = &details.deployment;
+    let DeploymentView { name, runs, version, state, healthy, desired, .. } = &details.deployment;
     let mut lines = vec![
         format!("{name} is {state}: {healthy} of {desired} instances are healthy"),
-        format!("version {version}: {runs}; count: {scaling}"),
+        format!("version {version}: {runs}; count: {}", describe_count(&details.deployment)),
     ];
     if let Some(failed) = &details.deployment.rolled_back {
         lines.push(format!("version {} has failed: {}", failed.version, failed.reason));
@@ -369,6 +406,8 @@ fn show_details(node: &Node, output: Output, details: &DeploymentDetails) -> Res
             ]
         })?;
     }
+
+    runs::show_recent(&details.runs)?;
 
     writeln!(stdout())?;
     show(output, &["version", "runs", "applied", "by"], &details.versions, |applied| {

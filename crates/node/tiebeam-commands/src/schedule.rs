@@ -163,7 +163,7 @@ fn list(node: &Node, output: Output) -> Result<()> {
         [
             spec.name.clone(),
             schedule.state.to_string(),
-            spec.target().to_owned(),
+            spec.describe_target(),
             spec.timing(),
             next,
             last.unwrap_or_default(),
@@ -188,9 +188,10 @@ fn describe(schedule: &ScheduleView) -> String {
     let next: Vec<_> = schedule.next_runs.iter().map(|next| &*next.local).collect();
     let next = next.join(", ");
     let condition = if pause.is_some() { " if resumed" } else { "" };
+    let kind = if spec.command.is_some() { "command" } else { "workflow" };
 
     let lines = [
-        Some(format!("{} is {state}: workflow {}{pinned}, {}", spec.name, spec.target(), spec.timing())),
+        Some(format!("{} is {state}: {kind} {}{pinned}, {}", spec.name, spec.describe_target(), spec.timing())),
         problem.as_ref().map(|problem| format!("problem: {problem}")),
         pause.as_ref().map(|pause| format!("paused at {} by {}: {}", time(pause.at_ms), pause.by, pause.note)),
         Some(format!("version: {version}, applied at {} by {by}", time(schedule.at_ms))),
@@ -201,7 +202,7 @@ fn describe(schedule: &ScheduleView) -> String {
     let mut lines: Vec<_> = lines.iter().flatten().map(|line| printable(line.trim_end_matches([':', ' ']))).collect();
 
     if !schedule.recent_runs.is_empty() {
-        let mut runs = table(&["due", "outcome", "workflow or reason", "status"]);
+        let mut runs = table(&["due", "outcome", &format!("{kind} or reason"), "status"]);
         runs.add_rows(schedule.recent_runs.iter().map(|run| {
             let detail = run.reason.as_ref().unwrap_or(&run.id).clone();
             let waits_for = run.waits_for.as_ref().map(|cause| format!(", waits for {cause}")).unwrap_or_default();

@@ -4,13 +4,13 @@ use clap::Command;
 
 /// The subjects with their commands. A command that is missing here is missing in the help, which a test notices.
 const SUBJECTS: [(&str, &[&str]); 9] = [
-    ("Getting started", &["new", "dev", "demo", "context", "completions"]),
+    ("Getting started", &["new", "dev", "demo", "context", "completions", "version"]),
     ("Applications", &["apply", "diff", "export", "resource", "test-kit"]),
     ("Topics", &["topic", "group", "queue", "schema", "transaction", "route", "bridge", "pipeline"]),
     ("Workflows", &["workflow", "definition", "binding", "schedule", "dead-letter", "audit"]),
-    ("Services and actors", &["deploy", "service", "model", "durable", "actor", "task"]),
-    ("Keys and settings", &["kv", "config", "cache", "shared-data"]),
-    ("Monitoring", &["qa", "alerts", "events", "logs", "metrics"]),
+    ("Services and actors", &["deploy", "rollback", "service", "certificate", "model", "durable", "actor", "task"]),
+    ("Keys and settings", &["kv", "config", "secret", "cache", "shared-data"]),
+    ("Monitoring", &["status", "qa", "alerts", "events", "logs", "metrics"]),
     ("Access", &["user", "acl", "quota", "access", "ca", "proxy"]),
     ("Operations", &["node", "cluster", "backup", "upgrade", "storage", "bench", "chaos"]),
 ];

@@ -11,6 +11,7 @@ mod join;
 mod node;
 mod proxy;
 mod remote;
+mod spellings;
 mod start;
 mod storage;
 
@@ -23,9 +24,9 @@ use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use tiebeam_commands::exit::{FAILED, print_error};
 use tiebeam_commands::global::GlobalArgs;
 use tiebeam_commands::{
-    actor, alerts, application, audit, backup, bench, bridge, ca, cache, chaos, cluster, config, context, deploy,
-    durable, events, http, kv, logs, metrics, model, new, pipeline, qa, resource, rights, route, schedule, schema,
-    service, shared_data, task, topic, upgrade, workflow,
+    actor, alerts, application, audit, backup, bench, bridge, ca, cache, certificate, chaos, cluster, config, context,
+    deploy, durable, events, http, kv, logs, metrics, model, new, pipeline, qa, resource, rights, route, schedule,
+    schema, secret, service, shared_data, status, task, topic, upgrade, version, workflow,
 };
 use tiebeam_node::StartError;
 
@@ -102,6 +103,15 @@ enum Command {
     Schema(schema::SchemaArgs),
     /// Run actors, programs and containers as services on the cluster's nodes.
     Deploy(deploy::DeployArgs),
+    /// Return a deployment to an earlier version, and wait until it runs. Short for tiebeam deploy roll-back.
+    #[command(after_help = "Example: tiebeam rollback resize", alias = "roll-back")]
+    Rollback(deploy::RollBackArgs),
+    /// Print the cluster's nodes, deployments and problems, or one deployment. For an exit status, use tiebeam qa.
+    #[command(after_help = "Example: tiebeam status")]
+    Status(status::StatusArgs),
+    /// Store, list and delete the secrets that deployments and other resources name.
+    #[command(alias = "secrets")]
+    Secret(secret::SecretArgs),
     /// Print what has happened in the cluster, and record events of your own.
     #[command(after_help = "Example: tiebeam events --since 03:00 --until 03:15 --kind node,leader,actor")]
     Events(events::EventsArgs),
@@ -148,6 +158,8 @@ enum Command {
     Schedule(schedule::ScheduleArgs),
     /// See the cluster's services, and register some of your own.
     Service(service::ServiceArgs),
+    /// List and renew the certificates that the cluster obtains for the hosts of deployments.
+    Certificate(certificate::CertificateArgs),
     /// Inspect the data of a stopped node, or set it aside.
     #[command(subcommand)]
     Storage(StorageCommand),
@@ -160,6 +172,9 @@ enum Command {
     Topics(topic::TopicCommands),
     /// Show and raise the cluster's version during an upgrade.
     Upgrade(upgrade::UpgradeArgs),
+    /// Print the version of this command. Those of the nodes are in tiebeam cluster members.
+    #[command(after_help = "Example: tiebeam version")]
+    Version(version::VersionArgs),
     #[command(flatten)]
     Workflows(workflow::WorkflowCommands),
 }
@@ -172,7 +187,7 @@ impl Command {
             #[cfg(feature = "demo")]
             Self::Demo(_) => false,
             Self::Dev(_) | Self::Ca(_) | Self::Completions { .. } => false,
-            Self::Context(_) | Self::New(_) | Self::TestKit => false,
+            Self::Context(_) | Self::New(_) | Self::TestKit | Self::Version(_) => false,
             Self::Audit(args) => args.asks_node(),
             Self::Proxy(_) | Self::Storage(_) | Self::Access(_) => false,
             Self::Cluster(args) => args.asks_node(),
@@ -185,7 +200,7 @@ impl Command {
 pub fn main() -> ExitCode {
     tiebeam_node::collect_metrics();
 
-    let mut root = help::grouped(ConnectionArgs::add_to(Cli::command()));
+    let mut root = help::grouped(root_command());
     let matches = root.get_matches_mut();
     if let Some(option) = GlobalArgs::unused(&root, &matches) {
         root.error(ErrorKind::ArgumentConflict, format!("this command has no option --{option}")).exit();
@@ -211,6 +226,11 @@ pub fn main() -> ExitCode {
             ExitCode::from(FAILED)
         }
     }
+}
+
+/// Returns all commands, with the options and spellings that they have in common.
+fn root_command() -> clap::Command {
+    spellings::add_to(ConnectionArgs::add_to(Cli::command()))
 }
 
 /// Returns whether a command ended because the reader of its output did, as `head` does after some lines.
@@ -240,7 +260,7 @@ fn run(command: Command) -> Result<ExitCode> {
         Command::Cluster(args) => return cluster::run(args),
         Command::Completions { shell } => {
             let mut script = Vec::new();
-            clap_complete::generate(shell, &mut ConnectionArgs::add_to(Cli::command()), "tiebeam", &mut script);
+            clap_complete::generate(shell, &mut root_command(), "tiebeam", &mut script);
 
             std::io::stdout().write_all(&script)?;
         }
@@ -249,6 +269,10 @@ fn run(command: Command) -> Result<ExitCode> {
         Command::New(args) => new::run(&args)?,
         Command::Schema(args) => return schema::run(args),
         Command::Deploy(args) => return deploy::run(args),
+        Command::Rollback(args) => return deploy::roll_back(args),
+        Command::Status(args) => return status::run(args),
+        Command::Secret(args) => return secret::run(args),
+        Command::Version(args) => version::run(&args, env!("TIEBEAM_VERSION"))?,
         Command::Events(args) => return events::run(args),
         Command::Kv(args) => return kv::run(args),
         Command::Logs(args) => return logs::run(args),
@@ -268,6 +292,7 @@ fn run(command: Command) -> Result<ExitCode> {
         Command::Durable(args) => return durable::run(args),
         Command::Schedule(args) => return schedule::run(args),
         Command::Service(args) => return service::run(args),
+        Command::Certificate(args) => return certificate::run(args),
         Command::Topics(command) => return topic::run(command),
         Command::Upgrade(args) => return upgrade::run(args),
         Command::Workflows(command) => return workflow::run(command),

@@ -94,6 +94,7 @@ impl ConnectionArgs {
         let Self { context, has_address, to, mut identity, mut http } = self;
         let mut to = Vec::from_iter(to);
 
+        let is_node_of_environment = context.is_none() && !has_address;
         if let Some(name) = context {
             let context = context::named(&name)?;
             if let Some(certificate) = context.identity() {
@@ -117,8 +118,14 @@ impl ConnectionArgs {
             }
         }
 
+        if http.token.is_none() {
+            http.token = token_of_environment();
+            // The node that has made the token of an instance has also set the address, which is on the same machine.
+            http.allows_token_without_tls |= is_node_of_environment && http.has_instance_token();
+        }
+
         http::use_connection(if to.is_empty() {
-            Connection::Http(HttpOptions { token: http.token.or_else(token_of_environment), ..http })
+            Connection::Http(http)
         } else {
             remote(&to, identity.as_deref().unwrap_or_else(|| Path::new(DEFAULT_IDENTITY)))?
         });

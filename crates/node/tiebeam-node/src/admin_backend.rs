@@ -17,6 +17,7 @@ use tiebeam_api::{
     AuditEntry, ClusterHealth, ClusterView, CoreChange, ExpectedGroup, GroupStatus, Health, MemberView, NodeStatus,
     PipelineView, RecoveryRequest, RecoveryView, ResourceAlarm, StateChecksum, StopCheck, UpgradeView,
 };
+use tiebeam_cluster::ConfinedEdges as _;
 use tiebeam_cluster::probe::Probe;
 use tiebeam_cluster::{Cluster, Inspect, Member, PeerIdentity, QuorumStatus, Readiness, Seed, Service, Services};
 use tiebeam_layout::{ChangeError, VoterStatus};
@@ -155,6 +156,8 @@ impl AdminBackend {
 
     /// Answers requests of other members for this node's status and probes, and with `remote` those of administrators.
     pub(crate) fn serve_on(self: &Arc<Self>, cluster: &Cluster, remote: Option<Remote>) {
+        self.serve_confined_on(cluster, remote.clone());
+
         let status = Arc::downgrade(self);
         let handler = move |from: PeerIdentity, request: Bytes| {
             let status = status.upgrade();
@@ -187,6 +190,32 @@ impl AdminBackend {
 
         cluster.serve(Service::ADMIN, Arc::new(handler));
         Monitor::serve(self);
+    }
+
+    /// Answers the probes of confined edges, and on a core the HTTP requests that they pass on.
+    fn serve_confined_on(self: &Arc<Self>, cluster: &Cluster, remote: Option<Remote>) {
+        let backend = Arc::downgrade(self);
+        let remote = remote.filter(|_| cluster.role() == Role::Core);
+
+        let handler = move |from: PeerIdentity, request: Bytes| {
+            let backend = backend.upgrade();
+            let remote = remote.clone();
+            async move {
+                let Some(backend) = backend else { return Err("node is stopping".to_owned()) };
+                if let Some(probe) = Probe::decode(&request) {
+                    return Ok(backend.probes.answer(from.role, probe).await);
+                }
+                if request == discovery::REQUEST {
+                    return Ok(discovery::answer(backend.context()));
+                }
+
+                let Some(remote) = remote else { return Err("only a running core answers this".to_owned()) };
+                let edge = backend.handle.cluster().connect_peer(from.node).await.map_err(|error| error.to_string())?;
+                remote.answer_edge(from.node, edge.path().address(), &request).await.map_err(|error| error.to_string())
+            }
+            .boxed()
+        };
+        cluster.serve_confined(Service::ADMIN, Arc::new(handler));
     }
 
     /// Returns the node's groups; `None` on an edge.
@@ -359,11 +388,16 @@ impl AdminBackend {
             serde_json::from_slice(&request.await.ok()?).ok()
         };
 
-        let status: Option<NodeStatus> = answer.await;
+        let mut status: Option<NodeStatus> = answer.await;
+        let is_confined = self.handle.cluster().is_confined(member.node);
+        if is_confined {
+            status = status.map(|claimed| crate::confined::own_status(&member, claimed));
+        }
 
         let layout = self.handle.layout().layout();
         let is_drained = layout.cores.contains(&member.node) && layout.placement.draining.contains(&member.node);
         let duty = match (member.role, layout.voter_status(member.node)) {
+            _ if is_confined => "confined",
             _ if is_drained => "drains",
             (Role::Core, VoterStatus::Spare | VoterStatus::Leaves) if layout.cores.contains(&member.node) => "stores",
             (Role::Core, VoterStatus::Spare) if layout.placement.draining.contains(&member.node) => "leaves",

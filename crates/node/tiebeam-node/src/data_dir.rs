@@ -272,8 +272,8 @@ fn may_be_without_owner(name: &std::ffi::OsStr) -> bool {
     [OWNER_FILE, LOCK_FILE, CORES_FILE, LOST_FILE, BALLAST_FILE, tiebeam_log::STARTS_FILE, tiebeam_storage::LOCK_FILE]
         .contains(&file)
         || [FOUNDERS_FILE, FIRST_EPOCH_FILE, LOST_EPOCH_FILE, ASSIGNMENTS_FILE, CLAIMS_FILE].contains(&file)
-        || [RUNNING_FILE, STOPPED_FILE, PERMIT_FILE, TIER_FILE, SERVICES_DIR].contains(&file)
-        || [LOCATION_FILE, tiebeam_log::COPIED_FILE, tiebeam_log::ADMITTED_FILE].contains(&file)
+        || [RUNNING_FILE, STOPPED_FILE, PERMIT_FILE, TIER_FILE, SERVICES_DIR, TOKEN_SEED_FILE].contains(&file)
+        || [LOCATION_FILE, tiebeam_log::COPIED_FILE, tiebeam_log::ADMITTED_FILE, CERTIFICATES_FILE].contains(&file)
         || name.starts_with(tiebeam_storage::DAMAGED_DIR_PREFIX)
         || [REPAIRING_FILE, REPAIRED_FILE, VERIFY_FILE, ALONE_FILE].contains(&file)
         || VOLUME_ENTRIES.contains(&&*name)
@@ -415,8 +415,10 @@ pub(crate) const VERIFY_FILE: &str = "verify";
 pub(crate) const TIER_FILE: &str = "feature";
 /// The entries of the agent and of topics. A program without those subsystems may find them too.
 const ASSIGNMENTS_FILE: &str = "assignments.json";
+const TOKEN_SEED_FILE: &str = "instance-tokens.key";
 const SERVICES_DIR: &str = "services";
 const CLAIMS_FILE: &str = "service-claims";
+const CERTIFICATES_FILE: &str = "service-certificates";
 const TOPICS_DIR: &str = "topics";
 pub(crate) const SHARED_DATA_DIR: &str = "shared-data";
 /// The suffix of a file that is being written.
@@ -430,7 +432,9 @@ mod tests {
     #[test]
     fn entries_have_the_names_that_their_subsystems_use() {
         assert_eq!(ASSIGNMENTS_FILE, tiebeam_agent::ASSIGNMENTS_FILE);
+        assert_eq!(TOKEN_SEED_FILE, tiebeam_agent::TOKEN_SEED_FILE);
         assert_eq!(CLAIMS_FILE, tiebeam_gateway::listener::CLAIMS_FILE);
+        assert_eq!(CERTIFICATES_FILE, tiebeam_gateway::listener::CERTIFICATES_FILE);
         assert_eq!(TOPICS_DIR, tiebeam_topics::hosting::TOPICS_DIR);
     }
 

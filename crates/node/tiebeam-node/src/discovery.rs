@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
+use tiebeam_cluster::ConfinedEdges as _;
 use tiebeam_cluster::{Cluster, Reach, RequestError, SEED_ADDRESSES_MAX, Service, Voters};
 use tiebeam_subsystem::Context;
 use tiebeam_wire::{NodeId, Role, codec};
@@ -134,6 +135,8 @@ async fn wait_for_answer(cluster: &Cluster) -> Result<Answer, StartError> {
 async fn ask(cluster: &Cluster) -> Result<Answer, AskError> {
     let mut members = cluster.members();
     members.retain(|member| member.live && member.reach == Reach::Connected && member.node != cluster.node());
+    // It could name any founders.
+    members.retain(|member| !cluster.is_confined(member.node));
     let index = tiebeam_world::random().checked_rem(members.len() as u64).ok_or(AskError::NotConnected)?;
     let asked = &members[index as usize];
 

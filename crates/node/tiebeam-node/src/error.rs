@@ -15,6 +15,9 @@ pub enum ReloadError {
     /// The configuration can't be read, or is wrong.
     #[error(transparent)]
     Config(#[from] ConfigError),
+    /// The node is a confined edge, and the configuration has a setting that needs a trusted one.
+    #[error(transparent)]
+    Confined(StartError),
     /// The files can't be read, or belong to another node.
     #[error("certificate can't be used")]
     Certificate(#[from] StartError),
@@ -106,6 +109,9 @@ pub enum StartError {
     /// The configuration has a section for an application that isn't part of this program.
     #[error("configuration has section [apps.{0}], but this program has no application {0:?}")]
     UnknownApplication(String),
+    /// The node's certificate confines it, and this setting needs the rights of a trusted node.
+    #[error("{0} can't take effect on a confined edge; hint: remove it, or give the node the role edge")]
+    NeedsTrust(&'static str),
     /// The configuration has no `cluster.cores`, and no seed has told the node about the cluster.
     #[error("cluster can't be found through cluster.seeds: {0}")]
     NoSeed(String),

@@ -133,7 +133,11 @@ impl Foundation<'_> {
     /// address and its URL.
     pub(crate) fn supervise_admin(&self, http: Bound, https: Option<Https>) -> (SocketAddr, String) {
         let admin = Subtree::new("admin", Strategy::OneForOne);
-        let routes = self.supervise_dashboard(&admin);
+        let (http, routes) = if self.handle.is_confined() {
+            (http.forwarding_to(self.handle.cluster().clone()), Routes::default())
+        } else {
+            (http, self.supervise_dashboard(&admin))
+        };
         let operations = self.backend.subsystems().iter().map(|subsystem| subsystem.operations());
         let http = http.operations(operations.fold(Operations::default(), Operations::merge));
         let server = http.into_server(self.backend.clone(), routes);

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use tiebeam_actor::{ChildError, ChildSpec, Strategy, System};
 use tiebeam_cache::{Cache, CacheOptions, Caches, OpenCacheError};
 use tiebeam_cluster::Cluster;
+use tiebeam_cluster::ConfinedEdges as _;
 use tiebeam_kv::Kv;
 use tiebeam_kv::settings::{LiveSettings, Settings};
 use tiebeam_layout::LayoutManager;
@@ -124,6 +125,11 @@ impl Handle {
     #[must_use]
     pub const fn kv(&self) -> &Kv {
         &self.kv
+    }
+
+    /// Returns whether this node is a confined edge.
+    pub(crate) fn is_confined(&self) -> bool {
+        self.cluster().is_confined(self.cluster().node())
     }
 
     /// Returns the cluster's settings, as they apply to this node.

@@ -7,10 +7,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::FutureExt;
-use tiebeam_cluster::{PeerIdentity, Service};
+use tiebeam_cluster::ConfinedEdges as _;
+use tiebeam_cluster::{PeerIdentity, RequestHandler, Service};
 use tiebeam_net::ca::{Authority, AuthorityError, valid_for, write_certificate};
 use tiebeam_net::join::{JoinServer, JoinServerConfig, Tokens};
-use tiebeam_net::{Credentials, Identity};
+use tiebeam_net::{Credentials, Identity, Trust};
 use tiebeam_subsystem::Context;
 use tiebeam_wire::{Instant, NodeId};
 use tiebeam_world::lock;
@@ -53,11 +54,8 @@ pub(crate) fn open(
     let server = server.with_admissions(Arc::new(admissions));
 
     let issuer = Arc::new(Issuer { authority: load()?, lifetime, issued: Mutex::default() });
-    let handler = move |peer: PeerIdentity, request: Bytes| {
-        let issuer = Arc::clone(&issuer);
-        async move { issuer.issue(&peer, &request).map(Bytes::from).map_err(|error| error.to_string()) }.boxed()
-    };
-    cluster.serve(Service::CERTIFICATE, Arc::new(handler));
+    cluster.serve(Service::CERTIFICATE, Arc::clone(&issuer).handler(Trust::Full));
+    cluster.serve_confined(Service::CERTIFICATE, issuer.handler(Trust::Confined));
     tracing::info!(address = %join.listen, "accepts new nodes that have a token");
     Ok(Some(server))
 }
@@ -73,7 +71,12 @@ pub(crate) fn renew_if_expired(config: &Config, credentials: Credentials) -> Res
 
     let renew = || {
         let authority = Authority::load(path)?;
-        let certificate = authority.sign(config.identity(), &credentials.request()?, valid_for(lifetime(config)))?;
+        let certificate = authority.sign_with(
+            config.identity(),
+            tiebeam_net::trust_of(&credentials),
+            &credentials.request()?,
+            valid_for(lifetime(config)),
+        )?;
         write_certificate(&config.tls.cert, &certificate)
     };
     renew().map_err(|source| StartError::Authority { path: path.clone(), source })?;
@@ -111,8 +114,17 @@ struct Issuer {
 }
 
 impl Issuer {
+    /// Returns the handler for the requests of peers with `trust`.
+    fn handler(self: Arc<Self>, trust: Trust) -> RequestHandler {
+        Arc::new(move |peer: PeerIdentity, request: Bytes| {
+            let issuer = Arc::clone(&self);
+            async move { issuer.issue(&peer, trust, &request).map(Bytes::from).map_err(|error| error.to_string()) }
+                .boxed()
+        })
+    }
+
     /// Signs a certificate for the identity in the peer's own certificate, and for no other.
-    fn issue(&self, peer: &PeerIdentity, request: &[u8]) -> Result<String, IssueError> {
+    fn issue(&self, peer: &PeerIdentity, trust: Trust, request: &[u8]) -> Result<String, IssueError> {
         if request.len() > REQUEST_BYTES_MAX {
             return Err(IssueError::TooLarge { bytes: request.len() });
         }
@@ -129,7 +141,7 @@ impl Issuer {
 
         let cluster = self.authority.cluster().to_owned();
         let identity = Identity { node: peer.node, name: peer.name.clone(), role: peer.role, cluster };
-        let certificate = self.authority.sign(identity.clone(), request, valid_for(self.lifetime))?;
+        let certificate = self.authority.sign_with(identity.clone(), trust, request, valid_for(self.lifetime))?;
 
         issued.insert(peer.node, now);
         tracing::info!(peer = %identity, "renewed a node's certificate");
@@ -172,12 +184,20 @@ mod tests {
             role: Role::Edge,
             name: "bob".into(),
         };
-        assert!(issuer.issue(&peer(4), b"no request").is_err());
-        assert!(issuer.issue(&peer(4), &request).unwrap().contains("BEGIN CERTIFICATE"));
-        assert!(issuer.issue(&peer(4), &request).unwrap_err().to_string().contains("within the last minute"));
+        assert!(issuer.issue(&peer(4), Trust::Full, b"no request").is_err());
+        assert!(issuer.issue(&peer(4), Trust::Full, &request).unwrap().contains("BEGIN CERTIFICATE"));
+        assert!(
+            issuer.issue(&peer(4), Trust::Full, &request).unwrap_err().to_string().contains("within the last minute")
+        );
         let hosted = PeerIdentity { name: "app-4-1".into(), ..peer(900_000_000_401) };
-        assert!(issuer.issue(&hosted, &request).unwrap_err().to_string().contains("gets its certificates from"));
-        assert!(issuer.issue(&peer(5), &request).is_ok());
-        assert!(issuer.issue(&peer(6), &[0; 3000]).unwrap_err().to_string().contains("more than 2048"));
+        assert!(
+            issuer
+                .issue(&hosted, Trust::Full, &request)
+                .unwrap_err()
+                .to_string()
+                .contains("gets its certificates from")
+        );
+        assert!(issuer.issue(&peer(5), Trust::Full, &request).is_ok());
+        assert!(issuer.issue(&peer(6), Trust::Full, &[0; 3000]).unwrap_err().to_string().contains("more than 2048"));
     }
 }

@@ -47,6 +47,7 @@ mod chaos;
 #[cfg(feature = "durable")]
 mod client;
 mod config;
+mod confined;
 pub mod data_dir;
 #[doc(hidden)]
 pub mod deprecated;
@@ -88,6 +89,7 @@ mod repair;
 mod replica_sets;
 mod retry;
 mod subsystems;
+mod systemd;
 pub mod tasks;
 pub mod telemetry;
 mod temporary_dir;

@@ -233,6 +233,9 @@ impl Node {
 
     pub(crate) fn apply_config(&self, mut config: Config) -> BoxFuture<'_, Result<(), ReloadError>> {
         Box::pin(async move {
+            if self.handle.is_confined() {
+                crate::confined::check_config(&config).map_err(ReloadError::Confined)?;
+            }
             config.cookies()?;
             let revoked = config.deny_list()?.len();
 
@@ -390,7 +393,9 @@ impl Node {
         tracing::debug!(node = %self.handle.cluster().node(), "stop: storing the last events");
         self.life_cycle.record_stopped();
         #[cfg(feature = "durable")]
-        subsystems.durable.events.close().await;
+        if !self.handle.is_confined() {
+            subsystems.durable.events.close().await;
+        }
         if let Some(forwarder) = &subsystems.forwarder {
             forwarder.close().await;
         }

@@ -25,6 +25,7 @@ use serde_json::{Value, json};
 use tiebeam_admin::{Problem, Source as _};
 use tiebeam_api::problems::{ProblemList, ProblemType};
 use tiebeam_api::{ClusterHealth, ProblemKind, StopCheck};
+use tiebeam_cluster::ConfinedEdges as _;
 use tiebeam_cluster::{LinkState, Member, QuorumStatus, Readiness, Service};
 use tiebeam_metrics::Scrape;
 use tiebeam_subsystem::{Check, ClusterState, Context, Subsystem, gather};
@@ -296,7 +297,10 @@ impl Monitor {
         let request = &Request::Report { version: lock(&self.state).ledger.version, missed };
         members.retain(|member| member.live);
         let reports = members.into_iter().map(|member| async move {
-            let report = gather::ask(&self.context.cluster, Service::PROBLEMS, &member, request).await;
+            let mut report = gather::ask(&self.context.cluster, Service::PROBLEMS, &member, request).await;
+            if self.context.cluster.is_confined(member.node) {
+                report = report.map(|claimed| own_report(&member, claimed));
+            }
             (member, report)
         });
         join_all(reports).await
@@ -371,6 +375,15 @@ impl Monitor {
     fn is_voter(&self, node: NodeId) -> bool {
         self.context.layout.layout().voters.contains(&node)
     }
+}
+
+/// Keeps of the report of a confined edge only the problems that it may report, and nothing about other nodes.
+fn own_report(edge: &Member, claimed: NodeReport) -> NodeReport {
+    let mut outcomes = claimed.outcomes;
+    for outcome in &mut outcomes {
+        outcome.problems.retain(|problem| crate::confined::may_report(edge, problem));
+    }
+    NodeReport { outcomes, left: Vec::new(), ledger: None, reached: Vec::new() }
 }
 
 async fn assess(backend: &AdminBackend, members: Vec<Member>) -> ClusterState {

@@ -21,6 +21,7 @@ use crate::error::StartError;
 use crate::launch::{Launch, Source};
 use crate::local::LocalError;
 use crate::node::Node;
+use crate::systemd::ServiceManager;
 use crate::telemetry;
 
 /// The longest time for stopping a node whose parent has ended, and so can't kill it any more.
@@ -170,7 +171,8 @@ impl Program {
 
 impl Node {
     /// Serves until SIGTERM or Ctrl-C, and then [stops](Node::stop) gracefully. A second such signal ends the wait for
-    /// that stop. SIGHUP [reloads the configuration](Node::reload_config).
+    /// that stop. SIGHUP [reloads the configuration](Node::reload_config). In a unit with `Type=notify`, systemd
+    /// learns when the node is ready.
     ///
     /// ```no_run
     /// # use tiebeam_node as tiebeam;
@@ -253,13 +255,16 @@ async fn serve(node: Node, mut signals: Signals, parent_ended: Option<ParentEnde
     let stop_timeout = if has_parent { ORPHAN_STOP_TIMEOUT } else { Duration::MAX };
     let parent_ended = parent_ended.unwrap_or_else(|| Box::pin(std::future::pending()));
 
+    let manager = ServiceManager::from_environment();
     let (cause, result) = tokio::select! {
         cause = signals.stop() => (cause, Ok(())),
         () = parent_ended => ("standard input has ended", Ok(())),
         () = until_displaced(&node) => ("a clone has taken this node's place", Err(ProgramError::Displaced)),
         never = node.apply_at_each_hangup(|| node.read_config()) => match never {},
+        never = manager.follow(&node) => match never {},
     };
 
+    manager.report_stop();
     tracing::info!("stopping: {cause}");
     tokio::select! {
         stopped = tiebeam_world::timeout(stop_timeout, node.stop()) => {

@@ -47,6 +47,7 @@ mod whole;
 use std::sync::Arc;
 use std::time::Duration;
 
+use tiebeam_cluster::ConfinedEdges as _;
 use tiebeam_http::otlp::{MetricsClient, Signal, SpanExport};
 use tiebeam_subsystem::{Context, Replicas, Subsystem, Tree};
 use tiebeam_telemetry::{Export, MetricService};
@@ -133,8 +134,7 @@ impl Subsystems {
         })?;
         let export = export(config, handle);
 
-        // Replicas open in the order of this list. Children that share a branch start in it, and the dashboard's menu
-        // has it too.
+        // Replicas open in the order of this list. It is also that of a branch's children and of the dashboard.
         let mut all: Vec<Box<dyn Subsystem>> = vec![
             Box::new(founding.clone()),
             Box::new(KeyStore::new(handle, replicas.clone())),
@@ -163,7 +163,7 @@ impl Subsystems {
         let whole = whole::add_after_apps(&mut all, setup, &durable, &audit);
 
         tracing::debug!(node = %config.id(), subsystems = all.len(), "start: opening the replicas of the subsystems");
-        open_all(&mut all, &tree).await?;
+        open_all(&mut all, &tree, handle.is_confined()).await?;
         #[cfg(feature = "durable")]
         if replicas.is_some() {
             tracing::debug!(node = %config.id(), "start: adding the consumers of the applications");
@@ -246,13 +246,19 @@ fn replace_missing(all: &mut Vec<Box<dyn Subsystem>>, context: &Context) -> Opti
     #[cfg(not(feature = "node"))]
     context.cluster.serve(tiebeam_cluster::Service::MODELS, Arc::new(|_, request| no_models::answer(request)));
     missing_checks::refuse_unchecked(TIER, &context.settings);
+    if context.cluster.is_confined(context.cluster.node()) {
+        return None;
+    }
+
     let forwarder = EventForwarder::new(TIER, &context.cluster, &context.events)?;
     all.push(Box::new(forwarder.clone()));
     Some(forwarder)
 }
 
-/// Opens the replicas of each subsystem, and adds its children to `tree`.
-async fn open_all(all: &mut [Box<dyn Subsystem>], tree: &Tree) -> Result<(), StartError> {
+/// Opens the replicas of each subsystem, and adds its children to `tree`. A confined edge keeps only those that it needs.
+async fn open_all(all: &mut Vec<Box<dyn Subsystem>>, tree: &Tree, is_confined: bool) -> Result<(), StartError> {
+    all.retain(|subsystem| !is_confined || subsystem.runs_confined());
+
     for subsystem in all {
         subsystem.open().await?;
         subsystem.supervise(tree);

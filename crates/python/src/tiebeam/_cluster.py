@@ -21,6 +21,8 @@ _LOCAL_CONTEXT = "local"
 # `tiebeam node join` reads TIEBEAM_TOKEN too, and its tokens are of no use over HTTP.
 _JOIN_TOKEN_PREFIXES = ("tiebeam1-", "tiebeam2-")
 
+_INSTANCE_TOKEN_PREFIX = "tiebeam-instance-"
+
 # Blanks, and the invisible characters that come along when a value is copied from a page.
 _PADDING = " \t\r\n\0\u00a0\ufeff\u200b\u200c\u200d\u2060"
 
@@ -111,8 +113,10 @@ class Cluster:
 
         A context's credentials go to `addresses` only if `context` names it. TIEBEAM_TOKEN applies if there is no other token.
         """
+        is_node_of_environment = False
         if addresses is None and context is None:
             addresses = _variable("TIEBEAM_NODE")
+            is_node_of_environment = addresses is not None
             if addresses is None:
                 context = _variable("TIEBEAM_CONTEXT") or _current_context()
 
@@ -123,6 +127,9 @@ class Cluster:
         if token is None:
             # The variable may hold another cluster's token, which the context's permission doesn't cover.
             token = _token_of_environment()
+            # The node that has made the token of an instance has also set the address, which is on the same machine.
+            if is_node_of_environment and token is not None and token.startswith(_INSTANCE_TOKEN_PREFIX):
+                token_without_tls = True
         elif stored.token_without_tls:
             token_without_tls = True
 

@@ -26,6 +26,7 @@ mod deprecated;
 mod epoch;
 mod lease_id;
 pub mod message;
+mod setting_keys;
 pub mod settings;
 pub mod table;
 #[cfg(feature = "testkit")]
@@ -38,6 +39,8 @@ pub use client::{HeldLock, Kv, KvError, Lease, Page, Put, PutValue, Watch};
 pub use deprecated::Seat;
 pub use epoch::{BeginEpoch, EPOCH_QUERY, Epoch, EpochCause};
 pub use lease_id::{LEASE_MAX, LEASE_MIN, LEASES_MAX, LeaseId};
+#[doc(hidden)]
+pub use setting_keys::setting_keys;
 pub use tiebeam_log::COMMAND_BYTES_MAX;
 pub use txn::{
     Compare, InvalidTxn, KEY_BYTES_MAX, Keys, OPS_MAX, Op, Pair, Revision, Test, Txn, TxnReply, VALUE_BYTES_MAX,

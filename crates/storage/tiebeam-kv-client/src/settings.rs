@@ -58,7 +58,7 @@ pub struct Setting {
 }
 
 impl Setting {
-    fn row_key(node: Option<&str>, path: &str) -> String {
+    pub(crate) fn row_key(node: Option<&str>, path: &str) -> String {
         node.map_or_else(|| format!("all/{path}"), |node| format!("node/{node}/{path}"))
     }
 

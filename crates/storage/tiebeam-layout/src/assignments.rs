@@ -13,7 +13,7 @@ use tiebeam_wire::{GroupId, NodeId};
 
 use crate::error::ChangeError;
 
-const KEY_PREFIX: &str = "layout/assignments/";
+pub(crate) const KEY_PREFIX: &str = "layout/assignments/";
 
 /// The number of consecutive group ids that share a key.
 const GROUPS_PER_SHARD: u64 = 256;

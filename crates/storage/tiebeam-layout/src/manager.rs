@@ -92,6 +92,13 @@ impl fmt::Debug for LayoutManager {
 }
 
 impl LayoutManager {
+    /// Returns whether a node reads `key` to follow the layout.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn reads_key(key: &str) -> bool {
+        key == LAYOUT_KEY || key.starts_with(crate::assignments::KEY_PREFIX)
+    }
+
     /// Creates a manager that starts with the founding nodes. From now on `client` finds groups by this layout.
     #[must_use]
     pub fn new(cluster: Cluster, client: &Client, kv: Kv, founders: BTreeSet<NodeId>) -> Self {

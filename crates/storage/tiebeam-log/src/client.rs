@@ -74,11 +74,12 @@ impl ClientError {
         self.last.starts_with(TOO_LARGE)
     }
 
-    /// Returns whether the cores lack the feature that the request needs, so that it was not sent.
+    /// Returns whether the cores lack the feature that the request needs, or refuse it to this confined edge. Nothing was
+    /// done.
     #[must_use]
     #[doc(hidden)]
     pub fn is_missing_feature(&self) -> bool {
-        self.last.ends_with(LACKS_DURABLE)
+        is_final_refusal(&self.last)
     }
 
     /// Returns whether the same request can succeed later.
@@ -368,7 +369,7 @@ impl Client {
 
                 match attempt {
                     Attempt::Done(bytes) => return Ok(Some(bytes)),
-                    Attempt::Failed(failure) if lacks_feature(&failure) => {
+                    Attempt::Failed(failure) if is_final(&failure) => {
                         return Err(ClientError { group: route.group, waited, last: failure.to_string() });
                     }
                     Attempt::Nothing if waited >= timeout => return Ok(None),
@@ -504,7 +505,7 @@ impl Client {
                 }
                 Attempt::Failed(failure) => {
                     let waited = tiebeam_world::now().since(start);
-                    if lacks_feature(&failure) {
+                    if is_final(&failure) {
                         return Err(ClientError { group, waited, last: failure.to_string() });
                     }
                     if waited >= timeout {
@@ -641,10 +642,14 @@ async fn back_off(round: &mut u32) {
     *round = round.saturating_add(1);
 }
 
-/// Returns whether the cores lack the feature that the request needs, so that no further attempt can succeed.
-fn lacks_feature(failure: &AttemptError) -> bool {
-    // The reason may have passed through another node, as text.
-    failure.to_string().ends_with(LACKS_DURABLE)
+/// Returns whether the cores lack a feature or this node a right, so that no further attempt can succeed.
+fn is_final(failure: &AttemptError) -> bool {
+    is_final_refusal(&failure.to_string())
+}
+
+/// The reason is a text, because it may have passed through another node.
+fn is_final_refusal(reason: &str) -> bool {
+    reason.ends_with(LACKS_DURABLE) || reason.ends_with(crate::confined::REFUSAL)
 }
 
 /// Refuses a request that no attempt could deliver.

@@ -51,6 +51,8 @@ mod client;
 mod commit_delay;
 mod compaction;
 mod config;
+#[doc(hidden)]
+pub mod confined;
 mod deprecated;
 mod disk_check;
 mod elections;

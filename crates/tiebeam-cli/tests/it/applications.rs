@@ -38,6 +38,26 @@ fn applied_and_exported_files_have_no_difference_until_a_change_by_hand() {
 }
 
 #[test]
+fn file_of_a_single_route_is_applied_as_it_is_and_the_cluster_is_named_apart_from_the_result() {
+    let site = Site::new();
+    let file = site.node(1, Role::Core);
+    let _node = site.start(&file.text());
+    file.run_ok(&["apply", &write(&site, "[topics.orders]\n[topics.large]")]);
+    let route = write(&site, "name = 'large'\nfrom.topic = 'orders'\nto.topic = 'large'");
+    expect(&file, &["diff", &route], 4, &["create routes/large", "comparing with cluster "]);
+
+    let address = file.http.to_string();
+    let output = std::process::Command::new(crate::EXE).args(["apply", &route, "--node", &address]).output().unwrap();
+    assert_eq!(String::from_utf8(output.stdout).unwrap(), "create routes/large\n1 changed, 0 unchanged\n");
+    let status: serde_json::Value = serde_json::from_str(&file.run_ok(&["status", "-o", "json"])).unwrap();
+    let cluster = status["cluster"].as_str().unwrap();
+    assert_eq!(String::from_utf8(output.stderr).unwrap(), format!("applying to cluster {cluster} at {address}\n"));
+
+    expect(&file, &["route", "apply", &route], 0, &["is unchanged"]);
+    file.run_ok(&["diff", &route]);
+}
+
+#[test]
 fn mistakes_and_missing_rights_change_nothing_and_prune_spares_foreign_topics() {
     let site = Site::new();
     let file = site.node(1, Role::Core);

@@ -43,6 +43,55 @@ fn node_and_output_work_before_and_after_the_command() {
 }
 
 #[test]
+fn spellings_of_other_tools_work() {
+    let site = Site::new();
+    let (file, _node) = single_node(&site);
+    file.run_ok(&["topic", "create", "orders"]);
+    for arguments in
+        [&["-o", "json", "topic", "list"][..], &["topic", "list", "-o", "json"], &["topic", "-ojson", "list"]]
+    {
+        assert_eq!(json_lines(&file, arguments, "topic"), ["orders"]);
+    }
+    assert_eq!(json_lines(&file, &["status", "-o", "json"], "nodes"), [json!({ "up": 1, "total": 1 })]);
+    file.expect(&["status"], 0, "1 of 1 nodes are up");
+    file.expect(&["topic", "status", "orders"], 0, "| partition ");
+    file.expect(&["route", "status", "none"], 1, "there is no route");
+
+    for value in ["1", "2"] {
+        file.run_ok(&["config", "set", "rate", value]);
+    }
+    file.run_ok(&["config", "rollback", "rate", "1"]);
+    assert_eq!(file.run_ok(&["config", "get", "rate"]), "1\n");
+}
+
+#[test]
+fn secret_is_stored_as_typed_and_listed_without_its_value() {
+    let site = Site::new();
+    let (file, _node) = single_node(&site);
+    for value in ["1.10", "null", "{\"a\":  1}", "-sesame"] {
+        file.run_ok(&["secret", "set", "shop/key", "--", value]);
+        assert_eq!(file.run_ok(&["config", "get", "tiebeam/secrets/shop/key"]).trim(), json!(value).to_string());
+    }
+    std::fs::write(site.path("key.txt"), " sesame\n\n").unwrap();
+    let mut piped = Command::new(EXE);
+    piped.args(["secret", "set", "tiebeam/secrets/shop/key", "--node", &file.http.to_string()]);
+    assert!(piped.stdin(std::fs::File::open(site.path("key.txt")).unwrap()).output().unwrap().status.success());
+    assert_eq!(json_lines(&file, &["secret", "show", "shop/key", "-o", "json"], "value"), [" sesame\n"]);
+    file.expect(&["secret", "set", "shop/key", ""], 1, "is empty, so nothing is stored");
+
+    for format in ["table", "json"] {
+        let listed = file.expect(&["secret", "list", "-o", format], 0, "tiebeam/secrets/shop/key");
+        assert!(!listed.contains("sesame"), "{listed}");
+    }
+    file.run_ok(&["user", "set", "olga", "--role", "operator"]);
+    let token = file.run_ok(&["user", "token", "olga"]);
+    file.expect(&["--token", token.trim(), "secret", "list"], 1, "need the role administrator");
+
+    file.expect(&["secret", "delete", "shop/key"], 0, "is deleted");
+    file.expect(&["secret", "delete", "shop/key"], 1, "there is no secret");
+}
+
+#[test]
 fn settings_are_listed_by_path_and_node() {
     let site = Site::new();
     let (file, _node) = single_node(&site);

@@ -3,6 +3,7 @@
 mod files;
 mod modules;
 mod operations;
+mod runs;
 
 use tiebeam_api::BackupJobView;
 use tiebeam_api::deployment::DeploymentDetails;

@@ -1,5 +1,7 @@
 //! The listener for services on real nodes, with curl as the client.
 
+mod acme;
+
 use std::io::{BufRead as _, BufReader, ErrorKind, Read as _, Write as _};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::time::Duration;
@@ -121,6 +123,21 @@ fn request_goes_to_the_most_specific_claim_and_never_to_the_node() {
 }
 
 #[test]
+fn deployment_chooses_how_long_its_answers_and_its_drain_may_take() {
+    let cluster = Cluster::with_listener_on(Role::Core).listen("answer_timeout_ms = 1000\nidle_timeout_ms = 1000");
+    cluster.deploy_echo("slow", PUBLIC);
+    assert_has(&cluster.curl("/late", &[]), &["504 "]);
+
+    cluster.deploy_echo("slow", &format!("{PUBLIC}[timeouts]\nanswer = '10m'\ndrain = '1s'"));
+    assert_has(&cluster.curl("/late", &[]), &["200 OK"]);
+
+    // Without the drain time, the stop would wait for this answer for ten minutes.
+    let _waiting = http_send(cluster.address(HTTP_PORT), "GET /never", "", "");
+    poll_until(|| cluster.run("deploy logs slow"), |logs| logs.contains("never answers"));
+    cluster.run("deploy scale slow 0 --timeout 1m");
+}
+
+#[test]
 fn right_to_one_service_opens_no_other_and_its_removal_cuts_a_stream() {
     let cluster = Cluster::with_listener_on(Role::Edge).listen("");
     cluster.deploy_echo("lab", "protocol = 'http'\n[expose]\npaths = ['/']");
@@ -189,13 +206,60 @@ fn removed_right_refuses_the_next_request_and_cuts_the_websocket_of_that_user_al
 fn head_that_is_too_large_or_has_too_many_headers_gets_431() {
     let cluster = Cluster::with_listener_on(Role::Core).listen("");
     cluster.deploy_echo("web", PUBLIC);
-    for (count, bytes, status) in [(1, 63 << 10, 200), (1, 640 << 10, 431), (80, 1, 200), (101, 1, 431)] {
+    for (count, bytes, status) in [(1, 63 << 10, 200), (1, 640 << 10, 431), (900, 1, 200), (1001, 1, 431)] {
         let headers = format!("Padding: {}\r\n", "x".repeat(bytes)).repeat(count);
         let answer = http_request(cluster.address(HTTP_PORT), "GET /", &headers, "");
         assert_eq!(http_status(&answer), status, "{count} headers of {bytes} bytes");
         // The instance has such limits too, and names itself in each answer.
         assert_eq!(answer.contains("server: BaseHTTP"), status == 200);
     }
+}
+
+#[test]
+fn raw_target_and_a_request_without_a_host_reach_the_instance_without_via() {
+    let cluster = Cluster::with_listener_on(Role::Core).listen("keep_alive_ms = 1000");
+    cluster.deploy_echo("web", PUBLIC);
+    let address = cluster.address(HTTP_PORT);
+    let send = |text: &str| {
+        let mut stream = TcpStream::connect(address).unwrap();
+        // Only the short idle time ends a connection of HTTP/1.1 before this.
+        stream.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
+        stream.write_all(text.as_bytes()).unwrap();
+        std::io::read_to_string(stream).unwrap()
+    };
+
+    let answers = send("GET /?q=\"a\" HTTP/1.1\r\nHost: a\r\n\r\nGET /<b> HTTP/1.1\r\nHost: a\r\n\r\n");
+    assert_has(&answers, &[r#""path": "/?q=%22a%22""#, r#""path": "/%3Cb%3E""#]);
+    assert!(!answers.contains(r#""via""#), "{answers}");
+    assert_has(&send("GET / HTTP/1.0\r\n\r\n"), &["200 OK", &format!(r#""host": "{address}""#)]);
+    assert_has(&send("GET / HTTP/1.1\r\n\r\n"), &["400 Bad Request", "header Host"]);
+}
+
+#[test]
+fn access_log_has_each_request_but_no_token_when_the_node_has_stopped() {
+    let cluster = Cluster::with_listener_on(Role::Core);
+    let missing = cluster.services_section(0, &format!("access_log = {:?}", cluster.site.path("missing/access.log")));
+    assert_has(&cluster.site.refused(&(cluster.core().text() + &missing)), &["services.access_log", "can't be opened"]);
+
+    let path = cluster.site.path("access.log");
+    let mut cluster = cluster.listen(&format!("access_log = {path:?}\ntrusted_proxies = ['127.0.0.0/8']"));
+    cluster.deploy_echo("lab", "protocol = 'http'\n[expose]\npaths = ['/']");
+    cluster.run("user set ada --role operator");
+    let token = cluster.run("user token ada");
+    let bearer = format!("Authorization: Bearer {token}");
+    let answer = cluster.curl("/a?b", &["-H", &bearer, "-H", "X-Forwarded-For: 192.0.2.1"]);
+    for path in [HEALTH, "/", &format!("/.tiebeam/actors/room/1?token={token}")] {
+        cluster.curl(path, &[]);
+    }
+    assert!(cluster.processes.remove("core-1").unwrap().stop().success());
+
+    let log = std::fs::read_to_string(path).unwrap();
+    let lines: Vec<&str> = log.lines().collect();
+    assert!(lines.len() == 3 && !log.contains(&token), "{log}");
+    let sent = format!(r#""target":"/a?b","status":200,"bytes":{},"#, tiebeam_testkit::http_body(&answer).len());
+    assert_has(lines[0], &[r#""client":"192.0.2.1""#, &sent, r#""deployment":"lab","user":"ada""#]);
+    assert_has(lines[1], &[r#""status":401"#, r#""error":"denied""#]);
+    assert_has(lines[2], &[r#""target":"/.tiebeam/actors/room/1""#]);
 }
 
 #[test]

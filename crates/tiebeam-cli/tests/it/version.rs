@@ -24,3 +24,11 @@ fn completions_know_the_commands() {
     let script = String::from_utf8(output.stdout).unwrap();
     assert!(script.contains("complete -F _tiebeam") && script.contains("dead-letter"), "{script}");
 }
+
+#[test]
+fn version_is_also_a_command() {
+    let printed = |arguments: &[&str]| Command::new(EXE).args(arguments).output().unwrap().stdout;
+    assert_eq!(printed(&["version"]), printed(&["--version"]));
+    let json: serde_json::Value = serde_json::from_slice(&printed(&["version", "-o", "json"])).unwrap();
+    assert_eq!(json["version"], env!("CARGO_PKG_VERSION"));
+}

@@ -33,7 +33,7 @@ const EVENTS: ResourceKind = ResourceKind::new("events").with_noun("events");
 pub(crate) fn pages(events: &Events) -> Pages {
     let events = events.clone();
     let page = Page::new("timeline", Access::Role(AccessRole::Viewer), move |_, at| view(events.clone(), at).boxed());
-    Pages::from_iter([page.in_navigation(Group::Nodes, "Timeline", Some('i'))]).with_kinds(&[EVENTS])
+    Pages::from_iter([page.in_navigation(Group::Monitoring, "Timeline", Some('i'))]).with_kinds(&[EVENTS])
 }
 
 async fn view(events: Events, address: &Address) -> Result<View, PageError> {

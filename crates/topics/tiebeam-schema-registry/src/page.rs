@@ -26,7 +26,7 @@ const SCHEMAS: ResourceKind = ResourceKind::new("schemas").with_link(|name| Some
 pub(crate) fn pages(registry: &Registry) -> Pages {
     Pages::from_iter([
         Page::with_state("schemas", Access::VIEWER, registry, |registry, _, at| list(registry, at).boxed())
-            .in_navigation(Group::Data, "Schemas", None),
+            .in_navigation(Group::Messaging, "Schemas", None),
         Page::with_state("schema", Access::VIEWER, registry, |registry, context, at| {
             detail(registry, context, at).boxed()
         })

@@ -34,7 +34,7 @@ pub fn pages(topics: &Topics) -> Pages {
     let list = Page::with_state("topics", Access::VIEWER, topics, |topics, context, at| {
         topics::list(topics, context, at).map(Ok).boxed()
     });
-    let list = list.in_navigation(Group::Data, "Topics", Some('t'));
+    let list = list.in_navigation(Group::Messaging, "Topics", Some('t'));
     let list = list.in_application(|context| topics::components(context).map(Ok).boxed());
 
     let topic = Page::with_state("topic", Access::VIEWER, topics, |topics, context, at| {
@@ -60,7 +60,7 @@ pub fn pages(topics: &Topics) -> Pages {
     });
 
     let pipelines = Page::new("pipelines", Access::VIEWER, |context, _| async { Ok(pipelines::view(context)) }.boxed());
-    let pipelines = pipelines.in_navigation(Group::Data, "Pipelines", Some('p'));
+    let pipelines = pipelines.in_navigation(Group::Messaging, "Pipelines", Some('p'));
 
     Pages::from_iter([list, topic, search, group, queues::list_page(), queues::detail_page(), pipelines])
         .with_notices(NOTICES)

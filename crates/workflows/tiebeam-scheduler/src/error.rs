@@ -64,6 +64,12 @@ pub enum ScheduleError {
     /// The key of this schedule can't be decoded.
     #[error("{}", StoreError::unreadable(&SCHEDULES, .0))]
     Damaged(String),
+    /// The deployment that the schedule names doesn't exist or can't run commands. Contains the reason.
+    #[error("deployment: {0}")]
+    Deployment(String),
+    /// The deployment that the schedule names can't be read or changed at the moment. Contains the reason.
+    #[error("{0}")]
+    DeploymentUnavailable(String),
     /// The key store has failed.
     #[error(transparent)]
     Keys(#[from] KvError),
@@ -77,11 +83,20 @@ impl ScheduleError {
         Self::Invalid { key: key.to_owned(), reason: reason.into() }
     }
 
+    pub(crate) fn of_deployment(problem: Problem) -> Self {
+        if problem.status().is_server_error() {
+            Self::DeploymentUnavailable(problem.to_string())
+        } else {
+            Self::Deployment(problem.to_string())
+        }
+    }
+
     /// Returns whether the same request can succeed later.
     #[must_use]
     pub const fn is_retryable(&self) -> bool {
         match self {
             Self::NoVersion | Self::NoTime | Self::Contended(_) | Self::Overlap { .. } | Self::Backfilling(_) => true,
+            Self::DeploymentUnavailable(_) => true,
             Self::Keys(error) => error.is_retryable(),
             Self::Workflows(error) => error.is_retryable(),
             _ => false,
@@ -124,6 +139,7 @@ impl From<ScheduleError> for Problem {
             ScheduleError::NotFound(_) | ScheduleError::NotDeployed { .. } => Self::not_found(error),
             ScheduleError::Overlap { .. }
             | ScheduleError::Backfilling(_)
+            | ScheduleError::Deployment(_)
             | ScheduleError::TooMany(_)
             | ScheduleError::Upgrade(_)
             | ScheduleError::Damaged(_) => Self::conflict(error),

@@ -80,7 +80,7 @@ async fn run_round(schedules: &Schedules, name: String) -> (String, Option<i64>)
         let (mut schedule, entry) = store::read(&schedules.store(), &name).await?;
         let former = schedule.clone();
         let now_ms = clock.verified_now_ms().ok_or(ScheduleError::NoTime)?;
-        round::run(&schedules.workflows, &schedules.context.kv, &mut schedule, now_ms).await?;
+        round::run(schedules.targets(), &schedules.context.kv, &mut schedule, now_ms).await?;
         let is_current = schedule == former || schedules.commit(&mut schedule, &entry, None).await?;
         if !is_current {
             tracing::debug!(schedule = name, "schedule was changed during its round, repeating the round");

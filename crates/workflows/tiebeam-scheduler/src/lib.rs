@@ -1,4 +1,4 @@
-//! The subsystem that starts workflows by cron expressions and at intervals.
+//! The subsystem that starts workflows, or commands of deployments, by cron expressions and at intervals.
 //!
 //! ```text
 //! key tiebeam/schedules/records/NAME ─▶ the leader of `meta` wakes when a run is due
@@ -18,6 +18,7 @@
 mod alias;
 mod backfill;
 mod backup;
+mod commands;
 mod cron;
 mod error;
 mod health;

@@ -7,6 +7,7 @@ use tiebeam_api::operations::{
 };
 use tiebeam_api::schedule::{AppliedSchedule, ScheduleRun, ScheduleView};
 
+use crate::commands;
 use crate::schedules::Schedules;
 
 /// The number of schedules in a page whose request has no limit.
@@ -29,6 +30,7 @@ async fn list(schedules: Schedules, _: Call, request: ListSchedules) -> Result<V
 }
 
 async fn apply(schedules: Schedules, call: Call, request: ApplySchedule) -> Result<AppliedSchedule, Problem> {
+    commands::check_caller(call.caller(), &request.spec)?;
     Ok(schedules.by(call.caller().name()).apply(request.spec).await?)
 }
 

@@ -3,6 +3,7 @@
 use futures::FutureExt as _;
 use maud::{Markup, html};
 use tiebeam_admin::{Access, AccessRole, Problem};
+use tiebeam_api::operations::ApplySchedule;
 use tiebeam_api::schedule::{RunOutcome, ScheduleRun, ScheduleSpec, ScheduleState, ScheduleView};
 use tiebeam_dashboard::elements::{Tone, data, empty, grouped, pager, state, time, unknown};
 use tiebeam_dashboard::{
@@ -38,8 +39,8 @@ pub(crate) fn pages(schedules: &Schedules) -> Pages {
     let for_application = schedules.clone();
     let list = list.in_application(move |_| components(for_application.clone()).boxed());
     let detail = Page::new("schedule", VIEWER, move |context, at| detail(for_detail.clone(), context, at).boxed())
-        .on_submit(Access::Role(AccessRole::Operator), move |_, at, fields| {
-            change(for_form.by(fields.by()), at, fields).boxed()
+        .on_submit(Access::Role(AccessRole::Operator), move |context, at, fields| {
+            change(for_form.by(fields.by()), context, at, fields).boxed()
         });
     Pages::from_iter([list.in_navigation(Group::Workflows, "Schedules", None), detail])
         .with_notices(NOTICES)
@@ -77,16 +78,24 @@ async fn detail(schedules: Schedules, context: &Context, address: &Address) -> R
     Ok(view
         .part("facts", facts(&schedule))
         .part("actions", actions(&schedule))
-        .part("runs", recent_runs(&schedule.recent_runs)))
+        .part("runs", recent_runs(&schedule.spec, &schedule.recent_runs)))
 }
 
-async fn change(schedules: Schedules, address: &Address, fields: &Fields) -> Result<Done, PageError> {
+async fn change(
+    schedules: Schedules,
+    context: &Context,
+    address: &Address,
+    fields: &Fields,
+) -> Result<Done, PageError> {
     let action = address.require("do")?;
     if action == "apply" {
         let json = serde_json::from_str(fields.get("spec"));
         let json = json.map_err(|error| PageError::Invalid(format!("the spec is not JSON: {error}")))?;
-        let applied = schedules.apply(ScheduleSpec::from_json(&json).map_err(ScheduleError::from)?).await?;
-        return Ok(Done::new(schedule_link(&applied.schedule.spec.name), "schedule-applied"));
+        let spec = ScheduleSpec::from_json(&json).map_err(ScheduleError::from)?;
+        let link = schedule_link(&spec.name);
+        // The operation knows which role a spec needs.
+        context.run(ApplySchedule::new(spec)).await?;
+        return Ok(Done::new(link, "schedule-applied"));
     }
 
     let name = address.require("name")?;
@@ -122,11 +131,11 @@ fn table(schedules: &[ScheduleView]) -> Markup {
     }
     html! {
         div.scroll { table {
-            thead { tr { th { "Name" } th { "State" } th { "Workflow" } th { "When" } th { "Next run" } th { "Last run" } } }
+            thead { tr { th { "Name" } th { "State" } th { "Starts" } th { "When" } th { "Next run" } th { "Last run" } } }
             tbody { @for schedule in schedules { tr data-key=(schedule.spec.name) {
                 td { a href=(schedule_link(&schedule.spec.name)) { (schedule.spec.name) } }
                 td { (condition(schedule)) }
-                td { (schedule.spec.target()) }
+                td { (schedule.spec.describe_target()) }
                 td.mono { (schedule.spec.timing()) }
                 td { (schedule.next_runs.first().filter(|_| schedule.pause.is_none()).map_or_else(unknown, |next| time(next.at_ms))) }
                 td { (schedule.recent_runs.first().map_or_else(unknown, |run| html! { (outcome(run)) " " (time(run.due_ms)) })) }
@@ -169,7 +178,8 @@ fn facts(schedule: &ScheduleView) -> Markup {
             @if let Some(pause) = &schedule.pause {
                 dt { "Paused" } dd { (time(pause.at_ms)) " by " (pause.by) div.soft { (pause.note) } }
             }
-            dt { "Workflow" } dd { (spec.target()) @if let Some(version) = spec.version { ", version " (version) }
+            dt { @if spec.command.is_some() { "Command" } @else { "Workflow" } }
+            dd { (spec.describe_target()) @if let Some(version) = spec.version { ", version " (version) }
                                    @if let Some(alias) = &spec.alias { ", alias " (alias) } }
             dt { "When" } dd.mono { (spec.timing()) }
             dt { "Overlapping runs" } dd { (spec.overlap) @if schedule.waiting > 0 { ", " (schedule.waiting) " waiting" } }
@@ -227,17 +237,18 @@ fn spec_form(title: &str, spec: &str) -> Markup {
     }
 }
 
-fn recent_runs(runs: &[ScheduleRun]) -> Markup {
+fn recent_runs(spec: &ScheduleSpec, runs: &[ScheduleRun]) -> Markup {
     html! {
         h2 { "Recent runs" }
         @if runs.is_empty() { p.soft { "No run has been due." } } @else {
             div.scroll { table {
-                thead { tr { th { "Due" } th { "Outcome" } th { "Workflow or reason" } th { "Status" } } }
+                thead { tr { th { "Due" } th { "Outcome" } th { "Run or reason" } th { "Status" } } }
                 tbody { @for run in runs { tr data-key=(run.id) {
                     td { (time(run.due_ms)) @if let Some(by) = &run.triggered_by { div.soft { "triggered by " (by) } } }
                     td { (outcome(run)) }
                     td { @match &run.reason {
                         Some(reason) => (reason),
+                        None if spec.command.is_some() => (run.id),
                         None => a href=(link("workflow", &[("id", &run.id)])) { (run.id) },
                     } }
                     td { @match &run.status { Some(status) => (status), None => (unknown()) }

@@ -9,6 +9,7 @@ use tiebeam_declared::provider::{
     Draft, KindInfo, Outcome, Provider, Reference, Resources, Specs, applied_with, named, unnamed,
 };
 
+use crate::commands;
 use crate::schedules::Schedules;
 use crate::store::StoredSchedule;
 use crate::timetable::Timetable;
@@ -17,7 +18,9 @@ pub(crate) struct ScheduleProvider(pub(crate) Schedules);
 
 impl Provider for ScheduleProvider {
     fn kind(&self) -> KindInfo {
-        KindInfo::new::<ScheduleSpec>("schedules").after(&["definitions", "routes"]).changed_by_operators()
+        KindInfo::new::<ScheduleSpec>("schedules")
+            .after(&["definitions", "routes", "deployments"])
+            .changed_by_operators()
     }
 
     fn list(&self) -> Outcome<'_, Specs> {
@@ -45,12 +48,14 @@ impl Provider for ScheduleProvider {
     fn references(&self, _: &str, spec: &Value, _: &Resources) -> Vec<Reference> {
         let definition = Reference::at(spec, "workflow", Relation::Feeds, "definitions");
         let code = Reference::at(spec, "workflow_code", Relation::Feeds, "workflow-code");
-        definition.into_iter().chain(code.map(Reference::optional)).collect()
+        let deployment = Reference::at(spec, "deployment", Relation::Feeds, "deployments");
+        definition.into_iter().chain(code.map(Reference::optional)).chain(deployment).collect()
     }
 
     fn check<'a>(&'a self, draft: Draft<'a>) -> Outcome<'a, ()> {
         Box::pin(async move {
             let spec = validate(draft.name, draft.spec)?;
+            commands::check_caller(draft.caller, &spec)?;
             Timetable::new(&spec)?.check_not_empty()?;
             if spec.alias.is_some() {
                 crate::alias::select_version(&self.0.context.kv, &spec).await?;
@@ -75,7 +80,9 @@ impl Provider for ScheduleProvider {
 
     fn apply<'a>(&'a self, call: &'a Call, name: &'a str, spec: &'a Value) -> Outcome<'a, AppliedResource> {
         Box::pin(async move {
-            let applied = self.0.by(call.caller().name()).apply(validate(name, spec)?).await?;
+            let spec = validate(name, spec)?;
+            commands::check_caller(call.caller(), &spec)?;
+            let applied = self.0.by(call.caller().name()).apply(spec).await?;
             Ok(applied_with(applied.warnings))
         })
     }

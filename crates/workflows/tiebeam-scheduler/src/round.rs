@@ -2,12 +2,15 @@
 
 use std::time::Duration;
 
+use tiebeam_api::deployment::CommandSpec;
 use tiebeam_api::schedule::{Overlap, RunOutcome, ScheduleSpec};
 use tiebeam_kv::Kv;
+use tiebeam_subsystem::CommandRunner;
 use tiebeam_workflow::{OperateError, Search, Selection, StartDeployedError, Status, Workflows, WorkflowsError};
 use tiebeam_world::error_chain;
 
 use crate::alias::select_version;
+use crate::commands;
 use crate::error::ScheduleError;
 use crate::runs::{DueRun, Running, Runs, shortened};
 use crate::store::StoredSchedule;
@@ -32,6 +35,23 @@ const LOOKUPS_PER_ROUND: usize = 100;
 /// two searches doesn't hide it.
 const AT_WORK: [Status; 2] = [Status::Running, Status::Compensating];
 
+/// The means to start and to watch what schedules name.
+#[derive(Clone, Copy)]
+pub(crate) struct Targets<'a> {
+    pub(crate) workflows: &'a Workflows,
+    pub(crate) commands: &'a dyn CommandRunner,
+}
+
+impl Targets<'_> {
+    /// Returns whether the run with this id has started, as far as that is remembered.
+    async fn has_run(self, spec: &ScheduleSpec, id: &str) -> Result<bool, ScheduleError> {
+        Ok(match &spec.deployment {
+            Some(deployment) => commands::state(self.commands, deployment, id).await?.is_some(),
+            None => self.workflows.status(id).await?.is_some(),
+        })
+    }
+}
+
 /// Describes why a run hasn't started.
 enum StartFailure {
     /// It will be tried again.
@@ -54,7 +74,7 @@ pub(crate) fn next_round_ms(schedule: &StoredSchedule, now_ms: i64) -> Option<i6
 
 /// Does a round. It starts only a run that was stored as starting, so the caller stores the schedule before the next.
 pub(crate) async fn run(
-    workflows: &Workflows,
+    targets: Targets<'_>,
     kv: &Kv,
     schedule: &mut StoredSchedule,
     now_ms: i64,
@@ -66,10 +86,9 @@ pub(crate) async fn run(
 
     if let Some(run) = &schedule.runs.starting {
         let spec = &schedule.spec;
-        let outcome = match select_version(kv, spec).await {
-            Ok(selection) => start(workflows, spec, &timetable, run, selection).await,
-            Err(error @ ScheduleError::Keys(_)) => Err(StartFailure::Retryable(error_chain(&error))),
-            Err(error) => refuse_unless_started(workflows, spec, &run.id(spec), error.to_string()).await,
+        let outcome = match spec.command_spec() {
+            Some(command) => start_command(targets.commands, spec, &timetable, run, command).await,
+            None => start_workflow(targets.workflows, kv, spec, &timetable, run).await,
         };
         match outcome {
             Ok(()) => schedule.runs.end_start(&schedule.spec, Ok(()), now_ms),
@@ -87,33 +106,46 @@ pub(crate) async fn run(
     }
 
     // Runs that are left to decide on may replace those that are waiting.
-    if decide(workflows, schedule, &timetable, now_ms).await? {
-        choose_next(workflows, schedule, &timetable, now_ms).await?;
+    if decide(targets, schedule, &timetable, now_ms).await? {
+        choose_next(targets, schedule, &timetable, now_ms).await?;
     }
     Ok(())
 }
 
 /// Applies the policies to the runs that are due. Returns false if some are left for another call.
 pub(crate) async fn decide(
-    workflows: &Workflows,
+    targets: Targets<'_>,
     schedule: &mut StoredSchedule,
     timetable: &Timetable,
     now_ms: i64,
-) -> Result<bool, WorkflowsError> {
+) -> Result<bool, ScheduleError> {
     let is_due = schedule.next_due_ms(timetable).is_some_and(|due_ms| due_ms <= now_ms);
     if is_due || schedule.runs.has_queued() {
-        update_running(workflows, schedule).await?;
+        update_running(targets, schedule).await?;
     }
     Ok(!is_due || schedule.runs.decide(&schedule.spec, timetable, now_ms))
 }
 
 /// Looks which run is at work, if the overlap policy depends on it. A stuck instance is a dead letter like a failed
 /// one, and counts only once it is retried. The same holds for a run that waits for a stuck child.
-pub(crate) async fn update_running(workflows: &Workflows, schedule: &mut StoredSchedule) -> Result<(), WorkflowsError> {
+pub(crate) async fn update_running(targets: Targets<'_>, schedule: &mut StoredSchedule) -> Result<(), ScheduleError> {
     let StoredSchedule { spec, runs, .. } = schedule;
     if spec.overlap == Overlap::Allow {
         return Ok(());
     }
+
+    // Nobody can retry a command, so only the last one may be at work.
+    if let Some(deployment) = &spec.deployment {
+        let Some(running) = &runs.running else { return Ok(()) };
+        let state = commands::state(targets.commands, deployment, &running.id).await?;
+        if state.is_none_or(|state| state.has_ended()) {
+            tracing::debug!(schedule = spec.name, run = running.id, ?state, "command holds back no later run any more");
+            runs.running = None;
+        }
+        return Ok(());
+    }
+
+    let workflows = targets.workflows;
     if let Some(running) = &runs.running {
         let status = workflows.status(&running.id).await?.map(|instance| instance.status);
         if status.is_some_and(|status| AT_WORK.contains(&status)) && !workflows.needs_operator(&running.id).await? {
@@ -148,15 +180,15 @@ async fn find_unfinished(workflows: &Workflows, spec: &ScheduleSpec) -> Result<O
 
 /// Chooses the run that starts next: one of the backfill if it is its turn, or else the oldest waiting one.
 async fn choose_next(
-    workflows: &Workflows,
+    targets: Targets<'_>,
     StoredSchedule { spec, runs, .. }: &mut StoredSchedule,
     timetable: &Timetable,
     now_ms: i64,
-) -> Result<(), WorkflowsError> {
-    cancel_replaced(workflows, spec, runs).await?;
+) -> Result<(), ScheduleError> {
+    cancel_replaced(targets, spec, runs).await?;
     for _ in 0..LOOKUPS_PER_ROUND {
         let Some(run) = runs.take_backfilled(spec, timetable) else { break };
-        if workflows.status(&run.id(spec)).await?.is_some() {
+        if targets.has_run(spec, &run.id(spec)).await? {
             runs.record(run.view(spec, RunOutcome::Skipped, Some("it had run before the backfill"), now_ms));
         } else {
             runs.begin_backfilled(run);
@@ -168,14 +200,22 @@ async fn choose_next(
 
 /// Under [`Overlap::Cancel`], cancels the present run once if another one waits. A run of a backfill is never replaced.
 /// A refusal is no error: the next round looks again.
-async fn cancel_replaced(workflows: &Workflows, spec: &ScheduleSpec, runs: &mut Runs) -> Result<(), WorkflowsError> {
+async fn cancel_replaced(targets: Targets<'_>, spec: &ScheduleSpec, runs: &mut Runs) -> Result<(), ScheduleError> {
     let (Overlap::Cancel, Some(running), Some(next)) = (spec.overlap, &mut runs.running, runs.waiting.front()) else {
         return Ok(());
     };
 
     // A run that is late only because of a backfill is no real overlap, so it waits for its turn.
     if !running.is_cancelled && !running.is_backfill && !next.is_delayed {
-        match workflows.cancel(&running.id, &format!("schedule {} replaces it by {}", spec.name, next.id(spec))).await {
+        if let Some(deployment) = &spec.deployment {
+            targets.commands.cancel(deployment, &running.id).await.map_err(ScheduleError::of_deployment)?;
+            tracing::debug!(schedule = spec.name, run = running.id, "command cancelled, since a later run replaces it");
+            running.is_cancelled = true;
+            return Ok(());
+        }
+
+        let reason = format!("schedule {} replaces it by {}", spec.name, next.id(spec));
+        match targets.workflows.cancel(&running.id, &reason).await {
             Ok(()) => {
                 tracing::debug!(
                     schedule = spec.name,
@@ -184,7 +224,7 @@ async fn cancel_replaced(workflows: &Workflows, spec: &ScheduleSpec, runs: &mut 
                 );
                 running.is_cancelled = true;
             }
-            Err(OperateError::Workflows(error)) => return Err(error),
+            Err(OperateError::Workflows(error)) => return Err(error.into()),
             // The next round sees that it has finished, or else tries again.
             Err(error) => {
                 tracing::debug!(
@@ -197,6 +237,40 @@ async fn cancel_replaced(workflows: &Workflows, spec: &ScheduleSpec, runs: &mut 
         }
     }
     Ok(())
+}
+
+async fn start_command(
+    commands: &dyn CommandRunner,
+    spec: &ScheduleSpec,
+    timetable: &Timetable,
+    run: &DueRun,
+    mut command: CommandSpec,
+) -> Result<(), StartFailure> {
+    let time = timetable.format(run.due_ms);
+    for word in &mut command.command {
+        *word = word.replace(TIME_PLACEHOLDER, &time);
+    }
+
+    let by = format!("schedule {}", spec.name);
+    match commands.start(spec.target(), &run.id(spec), command, &by).await {
+        Ok(()) => Ok(()),
+        Err(problem) if problem.status().is_server_error() => Err(StartFailure::Retryable(problem.to_string())),
+        Err(problem) => Err(StartFailure::Refused(problem.to_string())),
+    }
+}
+
+async fn start_workflow(
+    workflows: &Workflows,
+    kv: &Kv,
+    spec: &ScheduleSpec,
+    timetable: &Timetable,
+    run: &DueRun,
+) -> Result<(), StartFailure> {
+    match select_version(kv, spec).await {
+        Ok(selection) => start(workflows, spec, timetable, run, selection).await,
+        Err(error @ ScheduleError::Keys(_)) => Err(StartFailure::Retryable(error_chain(&error))),
+        Err(error) => refuse_unless_started(workflows, spec, &run.id(spec), error.to_string()).await,
+    }
 }
 
 async fn start(
@@ -253,7 +327,14 @@ async fn refuse_unless_started(
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Mutex;
+
+    use futures::FutureExt as _;
+    use futures::future::{BoxFuture, ok};
+    use tiebeam_admin::Problem;
+    use tiebeam_api::deployment::{CommandRunState, CommandRunView};
     use tiebeam_workflow::{Registry, TestKit};
+    use tiebeam_world::lock;
 
     use super::*;
     use crate::backfill::Backfill;
@@ -265,9 +346,43 @@ mod tests {
         {Resource: 'signal:undo', TimeoutSeconds: 60, Retry: [{ErrorEquals: [States.ALL], MaxAttempts: 0}]}}\n  \
         B: {Type: Fail}\n";
 
+    /// The runs of one deployment. Each has its whole command as its program, and ends at once if it is cancelled.
+    #[derive(Default)]
+    struct Commands(Mutex<Vec<CommandRunView>>);
+
+    impl Commands {
+        fn end(&self, id: &str, state: CommandRunState) {
+            lock(&self.0).iter_mut().find(|run| run.id == id).unwrap().state = state;
+        }
+    }
+
+    impl CommandRunner for Commands {
+        fn check(&self, _: &str) -> BoxFuture<'_, Result<(), Problem>> {
+            ok(()).boxed()
+        }
+
+        fn start(&self, _: &str, id: &str, command: CommandSpec, _: &str) -> BoxFuture<'_, Result<(), Problem>> {
+            let mut run = CommandRunView::default();
+            run.id = id.to_owned();
+            run.program = command.command.join(" ");
+            lock(&self.0).push(run);
+            ok(()).boxed()
+        }
+
+        fn runs(&self, _: &str) -> BoxFuture<'_, Result<Vec<CommandRunView>, Problem>> {
+            ok(lock(&self.0).clone()).boxed()
+        }
+
+        fn cancel(&self, _: &str, id: &str) -> BoxFuture<'_, Result<(), Problem>> {
+            self.end(id, CommandRunState::Cancelled);
+            ok(()).boxed()
+        }
+    }
+
     /// An hourly schedule whose runs wait for the signal `go`.
     struct Hourly {
         kit: TestKit,
+        commands: Commands,
         schedule: StoredSchedule,
     }
 
@@ -277,7 +392,7 @@ mod tests {
             let source = "StartAt: A\nStates:\n  A: {Type: Task, Resource: 'signal:go', End: true}\n";
             kit.workflows().deploy("waits", source).await.unwrap();
             let spec = ScheduleSpec::every("a", Duration::from_hours(1)).workflow("waits").overlap(overlap);
-            Self { kit, schedule: StoredSchedule::new(spec, created_hour * HOUR_MS) }
+            Self { kit, commands: Commands::default(), schedule: StoredSchedule::new(spec, created_hour * HOUR_MS) }
         }
 
         /// Does the work of the scheduler, and returns the hour of the run that it has started.
@@ -286,10 +401,15 @@ mod tests {
             let workflows = self.kit.workflows();
             let schedule = &mut self.schedule;
             let timetable = Timetable::new(&schedule.spec).unwrap();
-            decide(workflows, schedule, &timetable, hour * HOUR_MS).await.unwrap();
-            choose_next(workflows, schedule, &timetable, hour * HOUR_MS).await.unwrap();
+            let targets = Targets { workflows, commands: &self.commands };
+            decide(targets, schedule, &timetable, hour * HOUR_MS).await.unwrap();
+            choose_next(targets, schedule, &timetable, hour * HOUR_MS).await.unwrap();
             let run = schedule.runs.starting.clone()?;
-            assert!(start(workflows, &schedule.spec, &timetable, &run, Selection::default()).await.is_ok());
+            let outcome = match schedule.spec.command_spec() {
+                Some(command) => start_command(targets.commands, &schedule.spec, &timetable, &run, command).await,
+                None => start(workflows, &schedule.spec, &timetable, &run, Selection::default()).await,
+            };
+            assert!(outcome.is_ok());
             schedule.runs.end_start(&schedule.spec, Ok(()), hour * HOUR_MS);
             Some(run.due_ms / HOUR_MS)
         }
@@ -319,6 +439,25 @@ mod tests {
                 hourly.finish(1).await;
             }
             assert_eq!(hourly.run_at(3).await, after_its_end, "{overlap}");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn unfinished_command_counts_for_each_policy() {
+        for (overlap, after_its_end) in
+            [(Overlap::Skip, None), (Overlap::QueueOne, Some(2)), (Overlap::Cancel, Some(2))]
+        {
+            let mut hourly = Hourly::new(overlap, 0).await;
+            let spec = ScheduleSpec::every("a", Duration::from_hours(1)).overlap(overlap);
+            hourly.schedule.spec = spec.command("shop", ["report", "--until={{scheduled_time}}"]);
+            assert_eq!(hourly.run_at(1).await, Some(1));
+            assert_eq!(lock(&hourly.commands.0)[0].program, "report --until=1970-01-01T01:00:00Z");
+
+            assert_eq!(hourly.run_at(2).await, None, "{overlap}");
+            if overlap != Overlap::Cancel {
+                hourly.commands.end(&hourly.id(1), CommandRunState::Failed);
+            }
+            assert_eq!(hourly.run_at(2).await, after_its_end, "{overlap}");
         }
     }
 

@@ -7,18 +7,19 @@ use futures::future::BoxFuture;
 use tiebeam_api::schedule::{AppliedSchedule, RunOutcome, SchedulePause, ScheduleRun, ScheduleSpec, ScheduleView};
 use tiebeam_declared::{Attempts, Author, Entry, Store, Write};
 use tiebeam_kv::Keys;
-use tiebeam_subsystem::Context;
+use tiebeam_subsystem::{CommandRunner, Context};
 use tiebeam_wire::ClusterVersion;
 use tiebeam_workflow::Workflows;
 
 use crate::backfill::Backfill;
 use crate::error::ScheduleError;
 use crate::report::Reporter;
+use crate::round::Targets;
 use crate::rounding;
 use crate::runs::{DueRun, REASON_BYTES_MAX, Trigger};
 use crate::store::{self, SCHEDULES, StoredSchedule};
 use crate::timetable::Timetable;
-use crate::{alias, cron, round, view};
+use crate::{alias, commands, cron, round, view};
 
 /// A schedule was created or changed.
 ///
@@ -61,6 +62,7 @@ type Outcome<'a, T> = BoxFuture<'a, Result<T, ScheduleError>>;
 pub struct Schedules {
     pub(crate) context: Context,
     pub(crate) workflows: Workflows,
+    commands: Arc<dyn CommandRunner>,
     pub(crate) reporter: Reporter,
     /// The user whom changes name.
     by: Arc<str>,
@@ -70,8 +72,13 @@ impl Schedules {
     /// Makes the client of a node.
     #[must_use]
     #[doc(hidden)]
-    pub fn new(context: &Context, workflows: Workflows) -> Self {
-        Self { context: context.clone(), workflows, reporter: Reporter::new(context), by: Arc::clone(&context.name) }
+    pub fn new(context: &Context, workflows: Workflows, commands: Arc<dyn CommandRunner>) -> Self {
+        let reporter = Reporter::new(context);
+        Self { context: context.clone(), workflows, commands, reporter, by: Arc::clone(&context.name) }
+    }
+
+    pub(crate) fn targets(&self) -> Targets<'_> {
+        Targets { workflows: &self.workflows, commands: &*self.commands }
     }
 
     /// Returns a client whose changes name `user` instead of the node.
@@ -118,7 +125,14 @@ impl Schedules {
         Box::pin(async move {
             let (schedule, _) = store::read(&self.store(), name).await?;
             let mut view = view::details(schedule, self.context.cluster.clock().now_ms());
-            view::add_statuses(&self.workflows, &mut view).await;
+            match view.spec.deployment.clone() {
+                Some(deployment) => {
+                    // A deployment that can't be read must not hide the schedule.
+                    let started = self.commands.runs(&deployment).await.unwrap_or_default();
+                    commands::add_statuses(&started, &mut view);
+                }
+                None => view::add_statuses(&self.workflows, &mut view).await,
+            }
             Ok(view)
         })
     }
@@ -249,7 +263,7 @@ impl Schedules {
         Ok(is_stored)
     }
 
-    /// Refuses a schedule whose definition, version or alias doesn't exist.
+    /// Refuses a schedule whose definition, version, alias or deployment doesn't exist.
     async fn check_target(&self, spec: &ScheduleSpec) -> Result<(), ScheduleError> {
         if let Some(definition) = &spec.workflow {
             // The versions of a removed definition are still found by their number.
@@ -257,6 +271,10 @@ impl Schedules {
                 let missing = || ScheduleError::NotDeployed { definition: definition.clone(), version };
                 self.workflows.definition(definition, version).await?.ok_or_else(missing)?;
             }
+        }
+        if let Some(deployment) = &spec.deployment {
+            self.require_version(ClusterVersion::V5, "a schedule with a command").await?;
+            self.commands.check(deployment).await.map_err(ScheduleError::of_deployment)?;
         }
         if spec.alias.is_some() {
             self.require_version(ClusterVersion::V4, "a schedule with an alias").await?;
@@ -306,7 +324,7 @@ impl Schedules {
             // The runs that are due belong to the former spec. After a long outage, the scheduler catches up first.
             let former_times = Timetable::new(&schedule.spec).ok();
             if let Some(times) = &former_times
-                && !round::decide(&self.workflows, &mut schedule, times, now_ms).await?
+                && !round::decide(self.targets(), &mut schedule, times, now_ms).await?
             {
                 return Ok(None);
             }
@@ -378,7 +396,7 @@ impl Schedules {
     /// Returns the run, and whether it is queued behind another one.
     async fn try_trigger(&self, name: &str, now_ms: i64) -> Result<Option<(ScheduleRun, bool)>, ScheduleError> {
         let (mut schedule, entry) = store::read(&self.store(), name).await?;
-        round::update_running(&self.workflows, &mut schedule).await?;
+        round::update_running(self.targets(), &mut schedule).await?;
         let StoredSchedule { spec, runs, .. } = &mut schedule;
         if let Some(reason) = runs.overlap(spec).or_else(|| runs.overflow()) {
             return Err(ScheduleError::Overlap { name: name.to_owned(), reason });

@@ -115,6 +115,14 @@ mod tests {
     }
 
     #[test]
+    fn command_matches_golden_bytes() {
+        let golden =
+            r#"{"name":"a","deployment":"shop","command":["a","b"],"timeout":"5m","overlap":"skip","missed":"latest"}"#;
+        let spec: ScheduleSpec = serde_json::from_str(golden).unwrap();
+        assert_eq!(serde_json::to_string(&spec).unwrap(), golden);
+    }
+
+    #[test]
     fn alias_and_backfill_match_golden_bytes() {
         let golden = concat!(
             r#"{"version":1,"by":"ada","at_ms":1000,"spec":{"name":"a","workflow":"report","alias":"live","#,

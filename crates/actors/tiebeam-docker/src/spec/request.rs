@@ -76,7 +76,9 @@ impl ContainerSpec {
             [self.user, self.is_read_only, self.has_init],
             [self.cpus, self.memory_bytes, self.pids, health, self.stop_timeout],
         ]);
-        hex::encode(&Sha256::digest(settings.to_string())[..16])
+        // Without a name for the machine, the hash is that of earlier releases.
+        let settings = format!("{settings}{}", self.machine_name.as_deref().unwrap_or_default());
+        hex::encode(&Sha256::digest(settings)[..16])
     }
 
     fn variables(&self) -> impl Iterator<Item = String> {
@@ -84,6 +86,10 @@ impl ContainerSpec {
     }
 
     fn health_config(&self) -> Option<HealthConfig> {
+        if self.health.is_none() && self.ignores_image_health {
+            return Some(HealthConfig { test: Some(vec!["NONE".to_owned()]), ..HealthConfig::default() });
+        }
+
         let nanos = |duration: Duration| i64::try_from(duration.as_nanos()).ok();
         self.health.as_ref().map(|check| HealthConfig {
             test: Some([&["CMD".to_owned()], &check.command[..]].concat()),
@@ -110,6 +116,7 @@ impl ContainerSpec {
         HostConfig {
             restart_policy: Some(RestartPolicy { name: Some(RestartPolicyNameEnum::NO), maximum_retry_count: None }),
             log_config: Some(HostConfigLogConfig { typ: Some("json-file".to_owned()), config: Some(rotation.into()) }),
+            extra_hosts: self.machine_name.as_ref().map(|name| vec![format!("{name}:host-gateway")]),
             network_mode: self.networks.first().cloned(),
             port_bindings: self.port_key().map(|key| HashMap::from([(key, Some(vec![loopback]))])),
             mounts: Some(self.volumes.iter().map(mount).collect()),
@@ -127,6 +134,15 @@ impl ContainerSpec {
 #[cfg(test)]
 mod tests {
     use crate::{Docker, HealthCheck};
+
+    #[test]
+    fn name_for_the_machine_reaches_the_engine_and_needs_a_new_container() {
+        let plain = Docker::local("shop").container("db", "db:1");
+        let named = plain.clone().machine_name("machine");
+        assert_eq!(plain.host_config().extra_hosts, None);
+        assert_eq!(named.host_config().extra_hosts.unwrap(), ["machine:host-gateway"]);
+        assert_ne!(named.hash("sha256:1"), plain.hash("sha256:1"));
+    }
 
     /// If this hash changes, an upgrade replaces all containers instead of adopting them.
     #[test]

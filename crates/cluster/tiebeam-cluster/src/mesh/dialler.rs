@@ -105,6 +105,12 @@ impl Dialler {
         }
     }
 
+    /// As [`Dialler::add`], for a node whose word doesn't count against another one that is expected at the address.
+    pub(crate) fn add_unless_taken(&mut self, now: Instant, address: SocketAddr, node: NodeId) {
+        let expected = self.targets.get(&address).and_then(|target| target.expected);
+        self.add(now, address, expected.or(Some(node)));
+    }
+
     /// Stops dialling `node`, except at addresses of the configuration.
     pub(crate) fn remove_node(&mut self, node: NodeId) {
         self.targets.retain(|_, target| target.is_configured || !target.belongs_to(node));
@@ -273,6 +279,17 @@ mod tests {
 
     fn ports(dials: &[Dial]) -> Vec<u16> {
         dials.iter().map(|dial| dial.address.port()).collect()
+    }
+
+    #[test]
+    fn untrusted_node_gets_only_an_address_where_no_other_is_expected() {
+        let mut dialler = Dialler::new(BACKOFF);
+        dialler.add(at(0), address(1), Some(NodeId(1)));
+        dialler.add_unless_taken(at(0), address(1), NodeId(9));
+        dialler.add_unless_taken(at(0), address(2), NodeId(9));
+
+        let expected: Vec<_> = dialler.take_due(at(0)).iter().map(|dial| dial.expected).collect();
+        assert_eq!(expected, [Some(NodeId(1)), Some(NodeId(9))]);
     }
 
     /// A cluster whose certificates have expired must not exhaust itself with handshakes, and must recover soon after

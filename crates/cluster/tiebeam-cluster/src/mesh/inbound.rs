@@ -8,7 +8,7 @@ use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use tiebeam_actor::RemoteSignal;
-use tiebeam_net::{Declined, Lane, Peer, Reason, Service};
+use tiebeam_net::{Declined, Lane, Peer, Reason, Service, Trust};
 use tiebeam_registry::request::PeerIdentity;
 use tiebeam_world::read_lock;
 use tiebeam_world::spans::{self, Span};
@@ -74,7 +74,11 @@ impl tiebeam_net::Handler for InboundHandler {
             return std::future::ready(Err(Declined::Failed(reason.to_owned()))).boxed();
         }
 
-        let Some(handler) = self.node.handler(service) else {
+        let handler = match self.peer.trust() {
+            Trust::Full => self.node.handler(service),
+            _ => self.node.confinement.handler(service),
+        };
+        let Some(handler) = handler else {
             tracing::debug!(peer = %self.identity.node, %service, "request refused: the service has no handler");
             return std::future::ready(Err(Declined::NoService)).boxed();
         };
@@ -96,6 +100,10 @@ impl tiebeam_net::Handler for InboundHandler {
     }
 
     fn frame(&self, lane: Lane, frame: Bytes) {
+        if self.peer.trust() != Trust::Full {
+            return self.confined_frame(lane, frame);
+        }
+
         match lane.service {
             Service::GOSSIP if lane == lanes::LINKS => links::gossip::receive(&self.node, &self.identity, &frame),
             // Gossip repeats itself, so that a full queue may drop it.
@@ -116,24 +124,38 @@ impl tiebeam_net::Handler for InboundHandler {
                     self.peer.close(Reason::Protocol, "multicast message is invalid");
                 }
             }
-            service => {
-                let handler = read_lock(&self.node.frame_handlers).get(&service).cloned();
-
-                match handler.filter(|_| !self.node.is_foreign(self.identity.node)) {
-                    Some(handler) => handler(&self.peer, frame),
-                    None => tracing::debug!(peer = %self.identity.node, %service, "frame without a handler dropped"),
-                }
-            }
+            service => self.pass_to_frame_handler(service, frame),
         }
     }
 }
 
 impl InboundHandler {
+    /// Handles a frame of a confined edge. Gossip about members is dropped, because it is about other nodes.
+    fn confined_frame(&self, lane: Lane, frame: Bytes) {
+        match lane.service {
+            Service::GOSSIP if lane == lanes::LINKS => links::gossip::receive(&self.node, &self.identity, &frame),
+            Service::RELAY => relay::receive(&self.node, &self.peer, lane, frame),
+            Service::SHARE => self.node.registries.receive_confined(&self.node, &self.identity, lane.index, &frame),
+            // The gateway checks each tunnel that the edge opens.
+            Service::GATEWAY => self.pass_to_frame_handler(lane.service, frame),
+            service => tracing::debug!(peer = %self.identity.node, %service, "frame of a confined edge dropped"),
+        }
+    }
+
+    fn pass_to_frame_handler(&self, service: Service, frame: Bytes) {
+        let handler = read_lock(&self.node.frame_handlers).get(&service).cloned();
+
+        match handler.filter(|_| !self.node.is_foreign(self.identity.node)) {
+            Some(handler) => handler(&self.peer, frame),
+            None => tracing::debug!(peer = %self.identity.node, %service, "frame without a handler dropped"),
+        }
+    }
+
     /// Handles a request within a span of its own.
     fn traced_request(&self, body: Bytes) -> BoxFuture<'static, Result<Bytes, Declined>> {
         let refuse = |why: &str| std::future::ready(Err(Declined::Failed(why.to_owned()))).boxed();
         let Some((parent, service, body)) = traced::decode(body) else { return refuse("traced request is too short") };
-        if service == Service::TRACED || !self.peer.identity().may_use(service) {
+        if service == Service::TRACED || !self.peer.may_use(service) {
             return refuse("traced request is for a service that its sender may not use");
         }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use tiebeam_crdt::ReplicaId;
-use tiebeam_net::{Features, Peer, Reason, Refusal, Side};
+use tiebeam_net::{Features, Peer, Reason, Refusal, Side, Trust};
 use tiebeam_wire::Role;
 use tiebeam_world::{lock, write_lock};
 use tracing::Instrument as _;
@@ -21,6 +21,12 @@ use crate::{gossip, reach};
 pub(super) fn start(node: &Arc<Node>, peer: Peer) {
     if peer.identity().role == Role::Core {
         write_lock(&node.first_epochs).record(peer.node(), peer.incarnation(), peer.first_epoch());
+    }
+
+    if peer.trust() == Trust::Full {
+        lock(&node.confinement.edges).remove(&peer.node());
+    } else {
+        lock(&node.confinement.edges).insert(peer.node());
     }
 
     let serial = node.next_serial.fetch_add(1, Ordering::Relaxed);

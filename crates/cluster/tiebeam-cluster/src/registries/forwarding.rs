@@ -10,6 +10,7 @@ use std::sync::Mutex;
 
 use bytes::Bytes;
 use tiebeam_crdt::ReplicaId;
+use tiebeam_net::Trust;
 use tiebeam_registry::multicast::{MULTICAST_VERSION, Multicast};
 use tiebeam_registry::request::PeerIdentity;
 use tiebeam_wire::{NodeId, Role, codec};
@@ -142,7 +143,8 @@ impl Forwarding {
             cores.map(|session| ReplicaId::new(session.peer.node(), session.peer.incarnation())).collect()
         };
 
-        let now = preferred_core(node, sessions.into_iter()).filter(|_| node.connects_on_demand(Role::Edge));
+        let needs_core = node.connects_on_demand(Role::Edge) || node.endpoint.trust() == Trust::Confined;
+        let now = preferred_core(node, sessions.into_iter()).filter(|_| needs_core);
         let mut current = lock(&self.core);
         if *current == now {
             return None;

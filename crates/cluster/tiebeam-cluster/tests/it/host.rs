@@ -24,6 +24,16 @@ pub(crate) fn net(node: u64, incarnation: u64, role: Role) -> tiebeam_net::Confi
     tiebeam_net::Config::new("127.0.0.1:0".parse().unwrap(), Incarnation(incarnation), credentials.unwrap(), cookie())
 }
 
+/// Like [`config`], for a confined edge.
+pub(crate) fn confined(node: u64, seeds: &[SocketAddr]) -> Config {
+    let mut config = config(node, Role::Edge, seeds);
+    let issued = AUTHORITY.issue_confined(config.net.credentials.identity().clone()).unwrap();
+    let authority = AUTHORITY.pem().as_bytes();
+    config.net.credentials =
+        Credentials::from_pem(authority, issued.certificate.as_bytes(), issued.key.as_bytes()).unwrap();
+    config
+}
+
 /// Returns a cookie that is unique to the current test. Tests run concurrently and use the same node ids. With a
 /// shared cookie, a node could connect to a node of another test that reuses the port of a killed one.
 fn cookie() -> Cookie {

@@ -9,6 +9,12 @@ use crate::{ReplicaId, StaleChunkError, WriteError};
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum EventError {
+    /// A peer that may speak only for itself has sent something else, or an entry that it may not write.
+    #[error("{from} has sent entries that it may not write")]
+    NotPermitted {
+        /// The sender.
+        from: ReplicaId,
+    },
     /// Too many outputs are waiting. Take them, then pass the event again.
     #[error("{waiting} outputs are waiting to be taken, the limit is {outputs_max}")]
     OutputsFull {

@@ -42,7 +42,15 @@ where
         if pending.is_empty() || self.peers.is_empty() {
             return;
         }
-        let deltas: Vec<_> = pending.into_iter().collect();
+        if self.is_restricted {
+            self.send_own_parts(pending.into_keys().collect());
+        } else {
+            self.send_deltas(pending.into_iter().collect());
+        }
+    }
+
+    /// Sends changes to all peers.
+    pub(super) fn send_deltas(&mut self, deltas: Vec<(ShardId, DotStore<K, V>)>) {
         let (forwarders, receivers): (Vec<ReplicaId>, Vec<ReplicaId>) =
             self.peers.keys().copied().partition(|peer| self.forwarded_by == Some(*peer));
         if !forwarders.is_empty() {
@@ -57,6 +65,11 @@ where
     /// them learns of them from a digest.
     pub(super) fn on_forward(&mut self, now: Instant, from: ReplicaId, deltas: Vec<(ShardId, DotStore<K, V>)>) {
         self.on_deltas(now, from, &deltas);
+        self.forward(from, deltas);
+    }
+
+    /// Sends the changes of a peer to all others.
+    pub(super) fn forward(&mut self, from: ReplicaId, deltas: Vec<(ShardId, DotStore<K, V>)>) {
         if self.expelled {
             return;
         }

@@ -79,6 +79,10 @@ where
         for shard in differing.keys() {
             self.queue_request(*shard, from);
         }
+        if self.is_restricted {
+            // The peer may lack something, and doesn't request it.
+            self.send_own_parts(differing.keys().copied().collect());
+        }
         if let Some(peer) = self.peers.get_mut(&from) {
             peer.differing_digests = Some(differing);
         }
@@ -95,15 +99,20 @@ where
         seen: &CausalContext,
         after: Option<Dot>,
     ) {
-        let bytes = self.encode_chunk(shard, seen, after);
-        self.stats.responses += 1;
-        self.send(&[from], &bytes);
+        self.send_chunk(from, shard, seen, after);
         // The peer has seen dots that weren't seen here. If it has only removed something, its next digest will
         // differ.
         if !self.shards[usize::from(shard.0)].context().covers(seen) {
             self.queue_request(shard, from);
             self.send_requests(now);
         }
+    }
+
+    /// Sends a peer the next chunk of what it lacks.
+    pub(super) fn send_chunk(&mut self, to: ReplicaId, shard: ShardId, seen: &CausalContext, after: Option<Dot>) {
+        let bytes = self.encode_chunk(shard, seen, after);
+        self.stats.responses += 1;
+        self.send(&[to], &bytes);
     }
 
     /// Handles a response with missing data.

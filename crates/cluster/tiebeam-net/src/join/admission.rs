@@ -10,8 +10,8 @@ use sha2::{Digest as _, Sha256};
 use tiebeam_wire::Role;
 
 use super::cluster_token::keyed_hash;
-use crate::Identity;
 use crate::ca::{self, Authority};
+use crate::{Identity, Trust};
 
 /// Decides which nodes may join, and gives them their identities.
 pub trait Admissions: fmt::Debug + Send + Sync {
@@ -59,6 +59,7 @@ impl fmt::Debug for JoinRequest<'_> {
 /// The decision to admit a node.
 pub struct Admission {
     pub(super) identity: Identity,
+    pub(super) trust: Trust,
     pub(super) settings: String,
 }
 
@@ -66,7 +67,14 @@ impl Admission {
     /// Admits a node as `identity`. `settings` is what it needs besides its certificate.
     #[must_use]
     pub const fn new(identity: Identity, settings: String) -> Self {
-        Self { identity, settings }
+        Self { identity, trust: Trust::Full, settings }
+    }
+
+    /// Sets how far the cluster trusts the node. Default: fully.
+    #[must_use]
+    pub const fn with_trust(mut self, trust: Trust) -> Self {
+        self.trust = trust;
+        self
     }
 }
 

@@ -188,10 +188,10 @@ impl JoinServer {
         };
         let too_slow = |_| Denial::Unavailable(format!("no majority of the cores answered in {ADMISSION_TIME_MAX:?}"));
         let admission = tiebeam_world::timeout(ADMISSION_TIME_MAX, admissions.admit(request)).await;
-        let Admission { identity, settings } = admission.map_err(too_slow)??;
+        let Admission { identity, trust, settings } = admission.map_err(too_slow)??;
 
         let JoinServerConfig { authority, lifetime, .. } = &*self.config;
-        let certificate = authority.sign(identity.clone(), request.signing_request, valid_for(*lifetime));
+        let certificate = authority.sign_with(identity.clone(), trust, request.signing_request, valid_for(*lifetime));
         let certificate = certificate.map_err(|error| Denial::Refused(format!("{identity}: {error}")))?;
         let authority_key = (identity.role == Role::Core).then(|| authority.key_pem());
 

@@ -58,7 +58,7 @@ pub(super) fn start(peer: &Peer, handler: Arc<dyn Handler>) {
 
     let shared = Arc::clone(&inbound);
     let receive = Box::new(move |lane, frame| shared.frame(lane, frame));
-    let frame_receiver = Arc::new(FrameReceiver { identity: peer.inner.identity.clone(), receive });
+    let frame_receiver = Arc::new(FrameReceiver { identity: peer.identity().clone(), trust: peer.trust(), receive });
     peer.inner.connection.serve(&frame_receiver);
 
     drop(tiebeam_world::spawn("net.requests", async move {
@@ -88,7 +88,7 @@ impl InboundHandler {
 
     /// Returns whether the peer may use a service, and logs the first violation.
     pub(super) fn admits(&self, service: Service) -> bool {
-        let admits = self.peer.identity.may_use(service);
+        let admits = self.peer.may_use(service);
         if !admits && !self.forbidden_logged.swap(true, Ordering::Relaxed) {
             tracing::warn!(peer = %self.peer.identity, %service, "refused a peer: role forbids the service");
         }

@@ -17,6 +17,8 @@ pub struct LaneSender {
     lane: Arc<LaneQueue>,
     /// Why this node closed the connection, if it did.
     ended: Arc<OnceLock<Refusal>>,
+    /// Whether the peer is confined, and must get nothing of the lane's service.
+    is_closed: bool,
 }
 
 impl fmt::Debug for LaneSender {
@@ -31,7 +33,12 @@ impl LaneSender {
         lane: Arc<LaneQueue>,
         ended: Arc<OnceLock<Refusal>>,
     ) -> Self {
-        Self { connection, lane, ended }
+        Self { connection, lane, ended, is_closed: false }
+    }
+
+    /// Makes this sender refuse all frames.
+    pub(super) fn closed(self) -> Self {
+        Self { is_closed: true, ..self }
     }
 
     /// Queues `frame` after all earlier ones, and sends as much as the network accepts, without waiting.
@@ -57,6 +64,10 @@ impl LaneSender {
     /// [`SendError`].
     #[inline]
     pub fn queue(&self, size: usize, write: impl FnOnce(&mut BytesMut)) -> Result<usize, SendError> {
+        if self.is_closed {
+            return Err(SendError::Forbidden { service: self.lane.lane.service });
+        }
+
         let mut waiting = self.lane.waiting();
         match waiting.put(size, write) {
             Ok(()) => {}

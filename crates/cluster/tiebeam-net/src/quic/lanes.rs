@@ -11,11 +11,12 @@ use tokio::sync::Notify;
 
 use crate::frames::FrameDecoder;
 use crate::lane::{FORBIDDEN, HEAD_BYTES, LANES, Lane, LaneBuffer, SendError};
-use crate::{Identity, Service};
+use crate::{Identity, Service, Trust};
 
 /// Receives the frames of a connection's lanes.
 pub(crate) struct FrameReceiver {
     pub(crate) identity: Identity,
+    pub(crate) trust: Trust,
     pub(crate) receive: Box<dyn Fn(Lane, Bytes) + Send + Sync>,
 }
 
@@ -337,7 +338,7 @@ impl InboundLane {
                 let [s0, s1, index] = self.head[..] else { return Ok(()) };
 
                 let lane = Lane { service: Service(u16::from_be_bytes([s0, s1])), index };
-                if !frame_receiver.identity.may_use(lane.service) {
+                if !frame_receiver.identity.may_use(lane.service) || !frame_receiver.trust.may_use(lane.service) {
                     return Err(LaneReadError::Forbidden(lane.service));
                 }
                 // A second stream for the same lane would break its order.

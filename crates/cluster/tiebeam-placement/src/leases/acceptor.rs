@@ -227,9 +227,13 @@ impl Acceptor {
 
     /// Responds to a restarted voter with the highest fence that this one knows.
     pub(crate) fn highest_fence(&self) -> Response {
-        let highest = self.grants.values().map(|grant| grant.fence).max().unwrap_or_default();
         let remembers = self.is_voter() && matches!(self.memory, FenceMemory::Complete);
-        Response::Fences { voters_version: self.newest_version, remembers, fence: highest.max(self.fence_floor) }
+        Response::Fences { voters_version: self.newest_version, remembers, fence: self.highest() }
+    }
+
+    /// Returns the highest fence that this voter remembers.
+    pub(crate) fn highest(&self) -> Fence {
+        self.grants.values().map(|grant| grant.fence).fold(self.fence_floor, Fence::max)
     }
 
     /// Handles the response of another voter to a fence query.

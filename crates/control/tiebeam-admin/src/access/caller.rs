@@ -1,9 +1,10 @@
 //! Who sent a request.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use tiebeam_api::Role;
-use tiebeam_rights::{Policy, UserRole};
+use tiebeam_rights::{Baseline, InstanceIdentity, Permissions, Policy, Principal, UserRole};
 
 use super::rules::{AccessRole, Account};
 use crate::problem::Problem;
@@ -19,6 +20,8 @@ pub enum Caller {
     Account(Arc<Account>),
     /// A user without a role, who may do only what ACLs allow.
     User(Arc<str>),
+    /// An instance of a deployment, which may do only what the deployment's file allows.
+    Instance(Arc<InstanceIdentity>),
     /// Anyone else.
     Unknown,
 }
@@ -37,7 +40,15 @@ impl Caller {
 
     /// Returns the name that ACLs and quotas refer to; none if they don't apply.
     pub(crate) fn user(&self) -> Option<&str> {
-        matches!(self, Self::Account(_) | Self::User(_)).then(|| self.name())
+        matches!(self, Self::Account(_) | Self::User(_) | Self::Instance(_)).then(|| self.name())
+    }
+
+    /// Returns what the caller may do from the address `host`.
+    pub(super) fn permissions(&self, policy: &Policy, host: Option<IpAddr>) -> Permissions {
+        if let Self::Instance(instance) = self {
+            return policy.instance_permissions(instance, host);
+        }
+        policy.permissions(&Principal { name: self.name().into(), baseline: Baseline::Role(self.user_role()), host })
     }
 
     pub(crate) fn user_role(&self) -> UserRole {
@@ -61,6 +72,7 @@ impl Caller {
     /// Says that the caller doesn't have the role `needed`.
     pub(crate) fn lacks_role(&self, needed: Role) -> String {
         let has = match self.role() {
+            None if matches!(self, Self::Instance(_)) => "has only the rights in its file".to_owned(),
             None => "has no role".to_owned(),
             Some(AccessRole::Viewer) => "is a viewer".to_owned(),
             Some(role) => format!("is an {role}"),
@@ -73,7 +85,7 @@ impl Caller {
         match self {
             Self::Local | Self::Certificate(_) => Some(AccessRole::Administrator),
             Self::Account(account) => Some(account.role),
-            Self::User(_) | Self::Unknown => None,
+            Self::User(_) | Self::Instance(_) | Self::Unknown => None,
         }
     }
 
@@ -83,6 +95,7 @@ impl Caller {
             Self::Local => "this machine",
             Self::Certificate(name) | Self::User(name) => name,
             Self::Account(account) => &account.name,
+            Self::Instance(instance) => instance.name(),
             Self::Unknown => "unknown",
         }
     }

@@ -7,7 +7,7 @@ use axum::extract::{FromRequestParts, Request};
 use axum::http::request::Parts;
 use futures::future::{BoxFuture, Shared};
 use tiebeam_api::Role;
-use tiebeam_rights::{Baseline, Callee, Permissions, Principal, Rights};
+use tiebeam_rights::{Callee, Permissions, Rights};
 
 use super::caller::Caller;
 use super::origin::{HostNames, is_cross_origin, is_top_level_link};
@@ -87,7 +87,7 @@ impl<S: Send + Sync> FromRequestParts<S> for CallRights {
 pub struct ServiceAccess(Gate);
 
 impl ServiceAccess {
-    /// Accepts the tokens of the node's configuration, and those of the cluster's users.
+    /// Accepts the tokens of the node's configuration, and those of the cluster's users and instances.
     #[must_use]
     pub fn new(control: AccessControl, rights: Rights) -> Self {
         Self(Gate { rights: Some(rights), ..Gate::new(HostNames::default(), control) })
@@ -121,9 +121,7 @@ impl ServiceAccess {
     }
 
     fn allows(&self, caller: &Caller, from: IpAddr, service: &str) -> bool {
-        let baseline = Baseline::Role(caller.user_role());
-        let principal = Principal { name: caller.name().into(), baseline, host: Some(from) };
-        self.0.policy().permissions(&principal).allows_call(Callee::Service, service)
+        caller.permissions(&self.0.policy(), Some(from)).allows_call(Callee::Service, service)
     }
 }
 

@@ -3,6 +3,7 @@
 use tiebeam_api::SECRETS_PREFIX;
 use tiebeam_api::binding::BINDINGS_PREFIX;
 use tiebeam_api::bridge::BRIDGES_PREFIX;
+use tiebeam_api::certificate::CERTIFICATES_PREFIX;
 use tiebeam_api::declared::RECORDS_PREFIX;
 use tiebeam_api::model::MODELS_PREFIX;
 use tiebeam_api::rights::RIGHTS_PREFIX;
@@ -27,6 +28,7 @@ pub(super) fn is_secret_key(key: &str) -> bool {
         || key.starts_with(ROUTES_PREFIX)
         || key.starts_with(BINDINGS_PREFIX)
         || key.starts_with(BRIDGES_PREFIX)
+        || key.starts_with(CERTIFICATES_PREFIX)
         || key.starts_with(MODELS_PREFIX)
         || key.starts_with(RECORDS_PREFIX)
         || key.starts_with(RIGHTS_PREFIX)

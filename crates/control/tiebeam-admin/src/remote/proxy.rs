@@ -1,6 +1,6 @@
 use std::io;
 
-use axum::body::Body;
+use axum::body::{Body, Bytes};
 use axum::extract::{Request, State};
 use axum::http::StatusCode;
 use axum::response::Response;
@@ -71,11 +71,19 @@ async fn answer(State((client, drain)): State<(AdminClient, Drain)>, request: Re
     drain.limit(&Availability::default(), request, |request| forward(client, request)).await
 }
 
+/// Reads the body of a request, which travels between nodes in one piece.
+pub(super) async fn read_body(body: Body) -> Result<Bytes, Response> {
+    axum::body::to_bytes(body, REQUEST_BYTES_MAX).await.map_err(|_| {
+        let reason = format!("request has more than {REQUEST_BYTES_MAX} bytes, or is incomplete");
+        refused(StatusCode::PAYLOAD_TOO_LARGE, &reason)
+    })
+}
+
 async fn forward(client: AdminClient, request: Request) -> Response {
     let (head, body) = request.into_parts();
-    let Ok(body) = axum::body::to_bytes(body, REQUEST_BYTES_MAX).await else {
-        let reason = format!("request has more than {REQUEST_BYTES_MAX} bytes, or is incomplete");
-        return refused(StatusCode::PAYLOAD_TOO_LARGE, &reason);
+    let body = match read_body(body).await {
+        Ok(body) => body,
+        Err(refusal) => return refusal,
     };
     match client.request(Request::from_parts(head, body)).await {
         Ok(answer) => answer.map(|body| Body::from_stream(body.into_stream())),

@@ -6,8 +6,10 @@ use std::ops::{Deref, DerefMut};
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize};
 
+use super::command::CommandSpec;
 use super::module::ModuleSpec;
 use super::quantity::{Count, TimeSpan};
+use super::rights::RightSpec;
 use super::spec::{
     ActorSpec, ContainerSpec, DeploymentSpec, HealthSpec, PlacementSpec, ProgramSpec, ResourcesSpec, ScaleSpec,
     UpdateSpec,
@@ -44,11 +46,23 @@ pub struct ServiceSpec {
     /// How the volumes of a container are used.
     #[serde(default, skip_serializing_if = "is_default")]
     pub volumes: VolumesSpec,
+    /// What its instances may do. If set, each of them gets a token with these rights alone. Needs cluster version 5.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rights: Option<Vec<RightSpec>>,
+    /// A command that must succeed once before any instance of a new version starts. Needs cluster version 5.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pre_deploy: Option<CommandSpec>,
+    /// How long the cluster waits for the calls of its instances. Needs cluster version 5.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub timeouts: TimeoutsSpec,
 }
 
 impl ServiceSpec {
-    /// The names of all tables that a [`DeploymentSpec`] lacks.
+    /// The names of the tables that cluster version 4 has added to those of a [`DeploymentSpec`].
     pub const ADDED_TABLES: [&'static str; 7] = ["expose", "tcp", "files", "process", "image", "data", "volumes"];
+
+    /// The names of the tables that cluster version 5 has added.
+    pub const LATER_TABLES: &'static [&'static str] = &["rights", "pre_deploy", "timeouts"];
 
     /// Returns whether both differ at most in `count` and `scale`, so that no instance has to be replaced.
     #[must_use]
@@ -58,7 +72,7 @@ impl ServiceSpec {
 
     /// Returns the names of the tables that it has besides those of `base`. Earlier releases can't read them.
     pub fn added_tables(&self) -> impl Iterator<Item = &'static str> + use<> {
-        let Self { base: _, expose, tcp, files, process, image, data, volumes } = self;
+        let Self { base: _, expose, tcp, files, process, image, data, volumes, rights, pre_deploy, timeouts } = self;
         let tables = [
             ("expose", expose.is_some()),
             ("tcp", tcp.is_some()),
@@ -67,6 +81,9 @@ impl ServiceSpec {
             ("image", !is_default(image)),
             ("data", data.is_some()),
             ("volumes", !is_default(volumes)),
+            ("rights", rights.is_some()),
+            ("pre_deploy", pre_deploy.is_some()),
+            ("timeouts", !is_default(timeouts)),
         ];
         tables.into_iter().filter_map(|(name, is_set)| is_set.then_some(name))
     }
@@ -243,6 +260,20 @@ pub struct VolumesSpec {
     pub exclusive: Vec<String>,
 }
 
+/// How long the cluster waits for the calls of a deployment's instances.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+#[non_exhaustive]
+pub struct TimeoutsSpec {
+    /// How long the ingress waits until a response begins. Default: `services.answer_timeout_ms` of its node.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub answer: Option<TimeSpan>,
+    /// How long an instance that is to stop may finish its calls and connections before it gets its signal. Default:
+    /// a limit for each kind of call.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub drain: Option<TimeSpan>,
+}
+
 /// The directory in which an instance of a program keeps its data. Each instance number has its own.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
@@ -297,6 +328,10 @@ struct Keys {
     data: Option<DataSpec>,
     #[serde(default)]
     volumes: VolumesSpec,
+    rights: Option<Vec<RightSpec>>,
+    pre_deploy: Option<CommandSpec>,
+    #[serde(default)]
+    timeouts: TimeoutsSpec,
 }
 
 impl<'de> Deserialize<'de> for ServiceSpec {
@@ -328,6 +363,9 @@ impl<'de> Deserialize<'de> for ServiceSpec {
             image: keys.image,
             data: keys.data,
             volumes: keys.volumes,
+            rights: keys.rights,
+            pre_deploy: keys.pre_deploy,
+            timeouts: keys.timeouts,
         })
     }
 }

@@ -6,6 +6,7 @@ use super::check::{
     Checked, InvalidSpec, SPAN_MAX, check_secret_path, check_size, check_variable_name, is_name, read, require,
 };
 use super::quantity::TimeSpan;
+use super::rights::check_rights;
 use super::service::{ServiceSpec, StopTarget};
 use super::spec::Protocol;
 
@@ -43,6 +44,9 @@ impl ServiceSpec {
         self.check_tcp()?;
         self.check_process()?;
         self.check_image()?;
+        self.check_identity()?;
+        self.check_pre_deploy()?;
+        self.check_timeouts()?;
         self.check_storage()
     }
 
@@ -124,6 +128,42 @@ impl ServiceSpec {
         let timeout = self.image.pull_timeout;
         let is_in_range = (TimeSpan::from_secs(1)..=SPAN_MAX).contains(&timeout);
         require!(is_in_range, "image.pull_timeout", "{timeout} is not between 1s and {SPAN_MAX}");
+        Ok(())
+    }
+
+    fn check_identity(&self) -> Checked {
+        let Some(rights) = &self.rights else { return Ok(()) };
+        require!(!self.runs_actors(), "rights", "it needs a [program] or a [container]; a module has [module.allow]");
+        require!(!self.process.node, "rights", "a program with process.node has the rights of a node");
+        require!(
+            !self.has_variable("TIEBEAM_TOKEN"),
+            "rights",
+            "the node sets TIEBEAM_TOKEN; remove it from [env] and [secrets], or remove the rights"
+        );
+        check_rights(rights)
+    }
+
+    fn check_pre_deploy(&self) -> Checked {
+        let Some(command) = &self.pre_deploy else { return Ok(()) };
+        require!(!self.runs_actors(), "pre_deploy", "it needs a [program] or a [container]");
+        require!(
+            self.volumes.exclusive.is_empty(),
+            "pre_deploy",
+            "it would run without the volumes in volumes.exclusive"
+        );
+        command.check().map_err(|error| InvalidSpec { key: format!("pre_deploy.{}", error.key), ..error })
+    }
+
+    fn check_timeouts(&self) -> Checked {
+        if let Some(answer) = self.timeouts.answer {
+            require!(self.expose.is_some(), "timeouts.answer", "it is for the ingress, so it needs [expose]");
+            let is_in_range = (TimeSpan::from_secs(1)..=SPAN_MAX).contains(&answer);
+            require!(is_in_range, "timeouts.answer", "{answer} is not between 1s and {SPAN_MAX}");
+        }
+        if let Some(drain) = self.timeouts.drain {
+            require!(self.has_port() || self.serves_messages(), "timeouts.drain", "the instances take no calls");
+            require!(drain <= SPAN_MAX, "timeouts.drain", "{drain} is above the limit of {SPAN_MAX}");
+        }
         Ok(())
     }
 

@@ -121,6 +121,44 @@ fn added_tables_have_golden_bytes_that_earlier_releases_refuse() {
 }
 
 #[test]
+fn rights_have_golden_bytes_and_an_empty_list_differs_from_none() {
+    let rights = r#"[{"actions":["read","write"],"resource":"key","name":"a/","pattern":"prefix","effect":"deny"}]"#;
+    for rights in [rights, "[]"] {
+        let spec = read(&json!({ "rights": serde_json::from_str::<Value>(rights).unwrap() })).unwrap();
+        assert!(serde_json::to_string(&spec).unwrap().ends_with(&format!(r#","rights":{rights}}}"#)));
+        assert_eq!(Vec::from_iter(spec.added_tables()), ["rights"]);
+        assert!(!spec.is_same_version(&read(&json!({})).unwrap()));
+    }
+}
+
+#[test]
+fn rights_without_effect_are_named() {
+    let right =
+        |action: &str, resource: &str, name: &str| json!({ "actions": [action], "resource": resource, "name": name });
+    let one = |right: Value| json!({ "rights": [right] });
+    let valid = [right("call", "service", "*"), right("call", "actor", "cart/ada"), right("all", "shared-data", "a")];
+    read(&json!({ "rights": valid })).unwrap();
+    read(&json!({ "secrets": { "TIEBEAM_TOKEN": "tiebeam/secrets/a" } })).unwrap();
+
+    for (changes, key) in [
+        (one(right("call", "topic", "a")), "rights[0].actions"),
+        (one(right("all", "service", "a")), "rights[0].actions"),
+        (one(json!({ "actions": [], "resource": "key", "name": "a" })), "rights[0].actions"),
+        (one(right("read", "cluster", "a")), "rights[0].resource"),
+        (one(right("read", "key", "")), "rights[0].name"),
+        (one(right("read", "key", "shop/*")), "rights[0].name"),
+        (one(json!({ "actions": ["read"], "resource": "key", "name": "*", "pattern": "prefix" })), "rights[0].name"),
+        (one(right("call", "actor", "cart")), "rights[0].name"),
+        (json!({ "rights": vec![right("read", "key", "a"); 101] }), "rights"),
+        (json!({ "rights": [], "secrets": { "TIEBEAM_TOKEN": "tiebeam/secrets/a" } }), "rights"),
+        (json!({ "rights": [], "process": { "node": true } }), "rights"),
+        (json!({ "rights": [], "program": null, "actor": { "offer": "cart" } }), "rights"),
+    ] {
+        assert_eq!(read(&changes).map_err(|error| error.key), Err(key.to_owned()), "{changes}");
+    }
+}
+
+#[test]
 fn added_keys_that_are_invalid_or_without_effect_are_named() {
     let expose = |table: Value| json!({ "program": { "command": ["a"], "protocol": "http" }, "expose": table });
     let container = |name: &str, table: Value| json!({ "program": null, "container": { "image": "a" }, name: table });
@@ -159,4 +197,53 @@ fn added_keys_that_are_invalid_or_without_effect_are_named() {
     ] {
         assert_eq!(read(&changes).map_err(|error| error.key), Err(key.to_owned()), "{changes}");
     }
+}
+
+#[test]
+fn pre_deploy_and_timeouts_have_golden_bytes() {
+    let json = concat!(
+        r#"{"name":"a","exclusive":false,"placement":{},"resources":{},"health":{"interval":"2s"},"#,
+        r#""update":{"healthy_after":"2s","timeout":"1m","stop_timeout":"10s"},"#,
+        r#""pre_deploy":{"command":["a","b"],"timeout":"1h"},"timeouts":{"answer":"5m","drain":"30s"}}"#
+    );
+    let spec: ServiceSpec = serde_json::from_str(json).unwrap();
+    assert_eq!(serde_json::to_string(&spec).unwrap(), json);
+    assert_eq!(Vec::from_iter(spec.added_tables()), ["pre_deploy", "timeouts"]);
+    assert!(spec.added_tables().all(|table| ServiceSpec::LATER_TABLES.contains(&table)));
+}
+
+#[test]
+fn pre_deploy_and_timeouts_that_are_invalid_or_without_effect_are_named() {
+    let pre_deploy = |table: Value| json!({ "pre_deploy": table });
+    let timeouts =
+        |table: Value| json!({ "program": { "command": ["a"], "protocol": "http" }, "expose": {}, "timeouts": table });
+    read(&pre_deploy(json!({ "command": ["a"], "timeout": "24h" }))).unwrap();
+    read(&timeouts(json!({ "answer": "1h", "drain": "0s" }))).unwrap();
+
+    for (changes, key) in [
+        (pre_deploy(json!({})), "pre_deploy"),
+        (pre_deploy(json!({ "command": [] })), "pre_deploy.command"),
+        (pre_deploy(json!({ "command": "a b" })), "pre_deploy.command"),
+        (pre_deploy(json!({ "command": ["a\0"] })), "pre_deploy.command"),
+        (pre_deploy(json!({ "command": ["a".repeat(9_000)] })), "pre_deploy.command"),
+        (pre_deploy(json!({ "command": ["a"], "timeout": "0s" })), "pre_deploy.timeout"),
+        (pre_deploy(json!({ "command": ["a"], "timeout": "25h" })), "pre_deploy.timeout"),
+        (json!({ "program": null, "actor": { "offer": "a" }, "pre_deploy": { "command": ["a"] } }), "pre_deploy"),
+        (timeouts(json!({ "answer": "0s" })), "timeouts.answer"),
+        (timeouts(json!({ "drain": "2h" })), "timeouts.drain"),
+        (json!({ "timeouts": { "answer": "5m" } }), "timeouts.answer"),
+        (json!({ "timeouts": { "drain": "5m" } }), "timeouts.drain"),
+    ] {
+        assert_eq!(read(&changes).map_err(|error| error.key), Err(key.to_owned()), "{changes}");
+    }
+}
+
+#[test]
+fn pre_deploy_is_refused_if_it_would_lack_a_volume() {
+    let container = json!({ "image": "a", "volumes": { "own": "/own" } });
+    let mut changes = json!({ "program": null, "container": container, "pre_deploy": { "command": ["a"] } });
+    read(&changes).unwrap();
+
+    changes["volumes"] = json!({ "exclusive": ["own"] });
+    assert_eq!(read(&changes).unwrap_err().key, "pre_deploy");
 }

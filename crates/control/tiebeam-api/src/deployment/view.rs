@@ -4,6 +4,8 @@ use std::fmt;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::command::CommandRunView;
+
 /// A deployment and the state of its instances.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
@@ -35,7 +37,7 @@ pub struct DeploymentView {
     /// The nodes that are down and have the data of instances, which wait for them.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub awaited_nodes: Vec<String>,
-    /// Whether a node pulls an image or downloads files for an instance that hasn't failed.
+    /// Whether a node pulls an image or downloads files for an instance that hasn't failed, or runs `[pre_deploy]`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub preparing: bool,
 }
@@ -94,6 +96,9 @@ pub struct DeploymentDetails {
     /// For each node, the numbers of the instances whose data it has, also of those that don't run now.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub data: BTreeMap<String, Vec<u32>>,
+    /// The unfinished and the recent runs of its commands, the newest first.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub runs: Vec<CommandRunView>,
 }
 
 /// An instance of a deployment.
@@ -217,4 +222,15 @@ pub struct LogLineView {
     pub version: u64,
     /// What the instance has written, cut off after 4,096 bytes.
     pub text: String,
+    /// The id of the run, if a command has written the line. `instance` has no meaning then.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub run: Option<String>,
+}
+
+impl LogLineView {
+    /// Returns what has written the line: an instance such as `#2`, or the id of a run.
+    #[must_use]
+    pub fn writer(&self) -> String {
+        self.run.clone().unwrap_or_else(|| format!("#{}", self.instance))
+    }
 }

@@ -4,7 +4,8 @@ use bytes::Bytes;
 
 pub use self::service_spec::{ApplyDeployment as ApplyServiceSpec, GetDeploymentSpec as GetServiceSpec};
 use crate::deployment::{
-    AppliedView, DeploymentDetails, DeploymentSpec, DeploymentView, HostView, LogPage, ModuleView,
+    AppliedView, CommandRunView, CommandSpec, DeploymentDetails, DeploymentSpec, DeploymentView, HostView, LogPage,
+    ModuleView,
 };
 use crate::operation::format::{Json, NoContent};
 
@@ -150,10 +151,57 @@ crate::operations! {
         optional {
             /// The number of the only instance whose lines are returned.
             instance: u32,
+            /// The only version whose lines are returned.
+            version: u64,
+            /// The id of the only run of a command whose lines are returned.
+            run: String,
             /// The field `next` of the page before.
             after: String,
             /// The largest number of lines, at most 1,000. Default: 100.
             limit: u32,
+        }
+    }
+
+    /// Runs a command once, with the files, variables, secrets and user of a deployment.
+    ///
+    /// The answer comes when the run is stored. A node starts it afterwards, at most once. Needs cluster version 5.
+    StartCommandRun: POST "/api/deployments/{name}/runs" -> Json<CommandRunView> {
+        role: Administrator,
+        path {
+            /// The name of the deployment.
+            name: String,
+        }
+        optional {
+            /// The id of the run. If the deployment has a run with this id, that is returned. Default: a new one.
+            id: String,
+        }
+        body {
+            /// The command and its timeout.
+            command: CommandSpec as Json,
+        }
+    }
+
+    /// Returns the state of an unfinished or a recent run of a command.
+    GetCommandRun: GET "/api/deployments/{name}/runs/{id}" -> Json<CommandRunView> {
+        role: Viewer,
+        path {
+            /// The name of the deployment.
+            name: String,
+            /// The id of the run.
+            id: String,
+        }
+    }
+
+    /// Cancels a run of a command, unless it has ended.
+    ///
+    /// The answer comes when the request is stored. The command is then stopped as an instance is.
+    CancelCommandRun: POST "/api/deployments/{name}/runs/{id}/cancel" -> Json<CommandRunView> {
+        role: Administrator,
+        path {
+            /// The name of the deployment.
+            name: String,
+            /// The id of the run.
+            id: String,
         }
     }
 

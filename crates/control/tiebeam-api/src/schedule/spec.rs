@@ -5,8 +5,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::deployment::TimeSpan;
 use crate::deployment::check::{InvalidSpec, check_name, check_size, read, require};
+use crate::deployment::{CommandSpec, TimeSpan};
 use crate::nesting::has_depth_within;
 
 /// The longest interval: ten years.
@@ -19,9 +19,9 @@ const WORKFLOW_BYTES_MAX: usize = 128;
 /// Deeper nesting is refused.
 const INPUT_DEPTH_MAX: usize = 100;
 
-/// Describes a schedule: which workflow it starts, and when.
+/// Describes a schedule: which workflow or command it starts, and when.
 ///
-/// It has either `workflow` or `workflow_code`, and either `cron` or `every`.
+/// It has one of `workflow`, `workflow_code` and `deployment`, and either `cron` or `every`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
@@ -40,6 +40,15 @@ pub struct ScheduleSpec {
     /// The workflow in Python or Rust that each run starts.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub workflow_code: Option<String>,
+    /// Instead of a workflow: the deployment with whose environment each run starts `command`. Needs cluster version 5.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub deployment: Option<String>,
+    /// The program and its arguments. In them, `{{scheduled_time}}` is replaced by the time at which the run is due.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub command: Option<Vec<String>>,
+    /// How long `command` may run. Default: 1h.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub timeout: Option<TimeSpan>,
     /// The input of each run. In its strings, `{{scheduled_time}}` is replaced by the time at which the run is due.
     /// Default: an empty object.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -142,6 +151,22 @@ impl ScheduleSpec {
         Self { workflow_code: Some(name.into()), ..self }
     }
 
+    /// Lets it run a command with the environment of a deployment.
+    #[must_use]
+    pub fn command(self, deployment: impl Into<String>, command: impl IntoIterator<Item = impl Into<String>>) -> Self {
+        Self { deployment: Some(deployment.into()), command: Some(CommandSpec::new(command).command), ..self }
+    }
+
+    /// Returns the command that it runs, with its timeout.
+    #[must_use]
+    pub fn command_spec(&self) -> Option<CommandSpec> {
+        let mut spec = CommandSpec::new(self.command.as_ref()?);
+        if let Some(timeout) = self.timeout {
+            spec.timeout = timeout;
+        }
+        Some(spec)
+    }
+
     /// Sets the input of each run.
     #[must_use]
     pub fn input(self, input: impl Into<Value>) -> Self {
@@ -172,10 +197,19 @@ impl ScheduleSpec {
         Self { missed, ..self }
     }
 
-    /// Returns the name of the workflow that it starts.
+    /// Returns the name of the workflow that it starts, or of the deployment whose command it runs.
     #[must_use]
     pub fn target(&self) -> &str {
-        self.workflow.as_deref().or(self.workflow_code.as_deref()).unwrap_or_default()
+        self.workflow.as_deref().or(self.workflow_code.as_deref()).or(self.deployment.as_deref()).unwrap_or_default()
+    }
+
+    /// Describes what it starts, as in `report` or `python3 cleanup.py in deployment shop`.
+    #[must_use]
+    pub fn describe_target(&self) -> String {
+        match &self.command {
+            Some(command) => format!("{} in deployment {}", command.join(" "), self.target()),
+            None => self.target().to_owned(),
+        }
     }
 
     /// Describes its times, as in `0 2 * * * in Europe/Vienna` or `every 15m`.
@@ -213,11 +247,13 @@ impl ScheduleSpec {
             require!(error.is_none(), "input_json", "it is no JSON: {}", error.unwrap_or_default());
         }
         check_name(&self.name)?;
-        let has_target = self.workflow.is_some() != self.workflow_code.is_some();
+        self.check_command()?;
+        let targets = [&self.workflow, &self.workflow_code, &self.deployment];
         require!(
-            has_target,
+            targets.into_iter().flatten().count() == 1,
             "workflow",
-            "expected either workflow, a definition, or workflow_code, a workflow in Python or Rust"
+            "expected either workflow, a definition, or workflow_code, a workflow in Python or Rust, \
+             or deployment with a command"
         );
         let key = if self.workflow.is_some() { "workflow" } else { "workflow_code" };
         let is_name = (1..=WORKFLOW_BYTES_MAX).contains(&self.target().len());
@@ -246,6 +282,22 @@ impl ScheduleSpec {
             require!(within > TimeSpan::from_secs(60), "missed_within", "runs count as missed only after 1m");
         }
         Ok(())
+    }
+
+    fn check_command(&self) -> Result<(), InvalidSpec> {
+        let Some(command) = self.command_spec() else {
+            require!(self.deployment.is_none(), "deployment", "it needs a command");
+            require!(self.timeout.is_none(), "timeout", "only a command has a timeout");
+            return Ok(());
+        };
+
+        require!(self.deployment.is_some(), "command", "it needs a deployment, whose environment it gets");
+        if let Some(name) = &self.deployment {
+            check_name(name).map_err(|error| InvalidSpec { key: "deployment".to_owned(), ..error })?;
+        }
+        let key = if self.input.is_some() { "input" } else { "input_json" };
+        require!(self.input_text().is_none(), key, "a command has no input; hint: pass arguments");
+        command.check()
     }
 }
 
@@ -301,6 +353,13 @@ mod tests {
             (json!({ "workflow": null, "workflow_code": "b", "alias": "live" }), "alias: only definitions"),
             (json!({ "alias": "live", "version": 2 }), "alias: expected either alias or version"),
             (json!({ "workflow": "report:live" }), "workflow: expected only the name"),
+            (json!({ "deployment": "shop", "command": ["a"] }), "workflow: expected either workflow"),
+            (json!({ "workflow": null, "deployment": "shop" }), "deployment: it needs a command"),
+            (json!({ "workflow": null, "deployment": "A b", "command": ["a"] }), "deployment: \"A b\" is not a name"),
+            (json!({ "workflow": null, "deployment": "shop", "command": [] }), "command: it is empty"),
+            (json!({ "workflow": null, "deployment": "shop", "command": ["a"], "input": 1 }), "input: a command has"),
+            (json!({ "command": ["a"] }), "command: it needs a deployment"),
+            (json!({ "timeout": "1m" }), "timeout: only a command"),
             (json!({ "every": "1h" }), "cron: expected either cron"),
             (json!({ "cron": null, "every": "0s" }), "every: 0ms is not a whole number of seconds"),
             (json!({ "cron": null, "every": "1500ms" }), "every: 1500ms is not a whole number of seconds"),

@@ -88,7 +88,7 @@ pub struct ScheduleRun {
     pub outcome: RunOutcome,
     /// The number of runs.
     pub count: u64,
-    /// The id of its workflow instance, which exists only if the run has started.
+    /// The id of its workflow instance or of its command's run, which exists only if the run has started.
     pub id: String,
     /// The user who triggered it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -96,7 +96,7 @@ pub struct ScheduleRun {
     /// The reason why it hasn't started.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
-    /// The status of its instance, if that is known. Lists leave it out.
+    /// The status of its instance or its command, if that is known. Lists leave it out.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub status: Option<String>,
     /// What its instance waits for, such as `limit` or `code`. Lists leave it out.
@@ -115,7 +115,7 @@ pub enum RunOutcome {
     /// It is stored, and hasn't started yet.
     #[default]
     Waiting,
-    /// Its workflow instance has started.
+    /// Its workflow instance has started, or the run of its command is stored.
     Started,
     /// A policy or a pause has left it out.
     Skipped,

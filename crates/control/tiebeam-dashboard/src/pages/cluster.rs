@@ -96,7 +96,7 @@ fn nodes(Report { view, health, .. }: &Report, problems: &[ClusterProblem]) -> M
                          th.n { "Replicas" } th.n { "Leaders" } th.n { "Actors" } th.n { "Memory" } th.n { "Disk free" } th.n { "Load" } } }
             tbody { @for member in &view.members {
                 tr data-key=(member.id) {
-                    td { a href=(link("actors", &[("node", &member.name)])) { (member.name) } div.soft.mono { (member.address) } }
+                    td { a href=(link("node", &[("name", &member.name)])) { (member.name) } div.soft.mono { (member.address) } }
                     td.w { (member.role) @if !member.duty.is_empty() { span.soft { ", " (duty(&member.duty)) } }
                            @if !member.zone.is_empty() { div.soft { "zone " (member.zone) } } }
                     td { (node_state(member, problems)) }
@@ -117,7 +117,7 @@ fn nodes(Report { view, health, .. }: &Report, problems: &[ClusterProblem]) -> M
 }
 
 /// Returns the usual word for the part that a core has in votes.
-fn duty(duty: &str) -> &str {
+pub(super) fn duty(duty: &str) -> &str {
     match duty {
         "votes" => "voter",
         "stores" => "non-voter",
@@ -128,7 +128,7 @@ fn duty(duty: &str) -> &str {
     }
 }
 
-fn disk_free(member: &MemberView) -> Markup {
+pub(super) fn disk_free(member: &MemberView) -> Markup {
     let Some(status) = member.status.as_ref().filter(|status| status.disk_bytes > 0) else { return unknown() };
     let free = size(status.disk_free_bytes);
     if status.is_disk_almost_full() {
@@ -138,7 +138,7 @@ fn disk_free(member: &MemberView) -> Markup {
     }
 }
 
-fn node_state(member: &MemberView, problems: &[ClusterProblem]) -> Markup {
+pub(super) fn node_state(member: &MemberView, problems: &[ClusterProblem]) -> Markup {
     let worst = problems.iter().find(|problem| problem.object.kind == "node" && problem.object.name == member.name);
     match (member.up, member.ready, &member.status) {
         (false, ..) => state(Tone::Bad, "down"),

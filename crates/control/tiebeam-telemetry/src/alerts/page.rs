@@ -26,7 +26,7 @@ const ALERT_RULES: ResourceKind =
 pub(super) fn pages(alerts: &Alerts) -> Pages {
     Pages::from_iter([
         Page::with_state("alerts", Access::VIEWER, alerts, |alerts, _, _| view(alerts).boxed()).in_navigation(
-            Group::Nodes,
+            Group::Monitoring,
             "Alerts",
             None,
         ),

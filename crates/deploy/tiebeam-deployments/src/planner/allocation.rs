@@ -100,11 +100,17 @@ impl Allocation {
             self.unhealthy_since = None;
         }
 
+        let is_late = now.since(*self.unhealthy_since.get_or_insert(now)) >= timeout.duration();
         let is_failing = self.health == Health::Failing
             || self.is_not_upgraded(host)
             || restarts >= RESTARTS_MAX
             || self.failed_since.is_some_and(|since| now.since(since) >= FAILED_MAX)
-            || now.since(*self.unhealthy_since.get_or_insert(now)) >= timeout.duration();
+            || is_late;
+
+        // A failed check alone, such as "Connection refused", doesn't tell that the start may only be slow.
+        if is_late && let Some(InstanceState::Unhealthy(check)) = state {
+            self.reason = format!("it wasn't healthy within {timeout} (update.timeout): {check}");
+        }
 
         if is_failing && self.reason.is_empty() {
             self.reason = if restarts >= RESTARTS_MAX {

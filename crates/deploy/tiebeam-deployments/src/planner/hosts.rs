@@ -8,7 +8,7 @@ use tiebeam_wire::{Instant, NodeId};
 
 use super::host::{Booked, Host, Presence, find};
 use crate::assignment::{Assignment, AssignmentId};
-use crate::report::{InstanceReport, LOST_AFTER, Report};
+use crate::report::{CommandReport, InstanceReport, LOST_AFTER, Report};
 
 /// Within this time, every node that can reach the planner has reported.
 const REPORTS_WITHIN: Duration = Duration::from_millis(2_500);
@@ -100,6 +100,12 @@ impl Hosts {
         all.filter(move |(_, assignment)| assignment.deployment == name)
     }
 
+    /// Returns the commands of a deployment that nodes report, with or without an assignment.
+    pub(super) fn commands<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a CommandReport> {
+        let heard = self.hosts.iter().filter(|host| !host.is_lost());
+        heard.flat_map(|host| &host.report.commands).filter(move |reported| reported.deployment == name)
+    }
+
     pub(super) fn find(&self, id: NodeId) -> Option<usize> {
         self.indexes.get(&id).copied()
     }
@@ -176,6 +182,10 @@ impl Hosts {
         self.revision += u64::from(was_busy != host.is_busy());
         self.has_changed |= before.is_draining != host.report.is_draining
             || before.overload.is_some() != host.report.overload.is_some();
+
+        if before.commands != host.report.commands {
+            before.commands.iter().chain(&host.report.commands).for_each(|command| changed(&command.deployment));
+        }
 
         let old = &before.instances;
         let new = &host.report.instances;

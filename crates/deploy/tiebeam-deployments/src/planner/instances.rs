@@ -3,6 +3,7 @@
 use tiebeam_wire::Instant;
 
 use super::allocation::{Allocation, Health};
+use super::commands::Commands;
 use super::hosts::Hosts;
 use crate::assignment::{Assignment, Cause, ModuleAssignment};
 use crate::change::Change;
@@ -14,6 +15,8 @@ pub(super) struct Instances {
     by_number: Vec<Vec<Allocation>>,
     /// For each node, the number of instances whose newest allocation is there.
     by_host: Vec<u32>,
+    /// The assignments of commands, which count for nothing above.
+    pub(super) commands: Commands,
 }
 
 impl Instances {
@@ -48,6 +51,9 @@ impl Instances {
     /// Adds a stored assignment, which must be newer than the others of its instance.
     pub(super) fn restore(&mut self, assignment: Assignment, hosts: &mut Hosts, now: Instant) {
         let host = hosts.index_of(assignment.node, now);
+        if assignment.run().is_some() {
+            return self.commands.add(assignment, now);
+        }
         if !assignment.is_waiting {
             hosts[host].note_start(&assignment);
         }

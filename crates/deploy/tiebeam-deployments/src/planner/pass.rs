@@ -5,6 +5,7 @@ mod data;
 mod each_node;
 mod record;
 mod replace;
+mod runs;
 mod settle;
 mod upgrade;
 
@@ -138,6 +139,7 @@ impl<'a> Pass<'a> {
         (0..self.tracked.instances.end()).for_each(|number| self.repair(number));
         match count {
             Some(count) => (0..count).for_each(|number| self.place_if_missing(number)),
+            None if self.record().awaits_pre_deploy() => {}
             None => self.place_on_each_node(),
         }
         // Without a fallback nothing ends a broken update, which would stop one exclusive instance after the other.
@@ -181,6 +183,8 @@ impl<'a> Pass<'a> {
 
         let is_at_rest = is_complete
             && instances.all().all(|allocation| allocation.health == Health::Healthy)
+            && self.record().runs.unfinished().next().is_none()
+            && instances.commands.assignments().next().is_none()
             && self.tracked.proposed_at.is_none()
             && !matches!(self.record().scaling, Scaling::ByLoad { .. });
         let pause = if instances.all().any(|allocation| allocation.health == Health::Waiting) {
@@ -279,6 +283,7 @@ impl<'a> Pass<'a> {
     /// Gives an instance a new allocation, and starts that as soon as possible.
     fn assign(&mut self, number: u32, which: Which, host: usize, cause: Cause) {
         let record = &self.tracked.record;
+        debug_assert!(which == Which::Fallback || !record.awaits_pre_deploy(), "the target must not start yet");
         let version = record.fallback().filter(|_| which == Which::Fallback).unwrap_or(&record.target);
         let handovers = &self.hosts[host].report.profile.allowed.handovers;
         let hands_over = version.spec.actor.as_ref().is_some_and(|actor| handovers.contains(&actor.offer));
@@ -302,6 +307,7 @@ impl<'a> Pass<'a> {
                 has_state: version.spec.has_state(),
                 expects_data: record.expects_data(number, version.number, self.hosts[host].id),
                 prefetches: can_prefetch && cause == Cause::Update && version.spec.has_state(),
+                command: None,
             },
         };
 

@@ -21,9 +21,13 @@ pub(super) const NO_NODES: &str = "no node that runs services has reported; star
 pub(super) enum Obstacle {
     Zone,
     Label(String),
+    /// The node is a confined edge, and the instances need the rights of a trusted one.
+    Confined,
     NotAllowed(NotAllowed),
     /// Its release doesn't know this table of the spec.
     Outdated(&'static str),
+    /// Its release doesn't know commands.
+    NoCommands,
     NoDocker,
     VolumeTaken,
     Draining,
@@ -49,6 +53,18 @@ impl Suitability {
         }
     }
 
+    /// Finds the nodes that may run both a `version` and a command by `spec`, which gets that version's secrets.
+    pub(super) fn for_command(version: &ServiceSpec, spec: &ServiceSpec, hosts: &Hosts) -> Self {
+        let judge = |host: &Host| {
+            let node = &host.report.profile;
+            let obstacle = mismatch(version, node)
+                .or_else(|| (!node.can_run_commands).then_some(Obstacle::NoCommands))
+                .or_else(|| mismatch(spec, node));
+            (host.profile_revision, obstacle)
+        };
+        Self { by_host: hosts.iter().map(judge).collect() }
+    }
+
     pub(super) fn mismatch(&self, host: usize) -> Option<&Obstacle> {
         self.by_host.get(host)?.1.as_ref()
     }
@@ -60,8 +76,11 @@ fn mismatch(spec: &ServiceSpec, node: &NodeProfile) -> Option<Obstacle> {
     if !zones.is_empty() && !zones.contains(&node.zone) {
         return Some(Obstacle::Zone);
     }
-    if let Some((key, value)) = labels.iter().find(|(key, value)| node.labels.get(*key) != Some(value)) {
+    if let Some((key, value)) = labels.iter().find(|(key, value)| node.label(key) != Some(value.as_str())) {
         return Some(Obstacle::Label(format!("{key}={value}")));
+    }
+    if node.is_confined() && NodeProfile::needs_trust(spec) {
+        return Some(Obstacle::Confined);
     }
     if let Some(table) = spec.added_tables().find(|table| !node.tables.contains(*table)) {
         return Some(Obstacle::Outdated(table));
@@ -190,9 +209,11 @@ impl<'a> Placement<'a> {
             Obstacle::NotAllowed(NotAllowed::Node) => format!("{does_not} run programs that are nodes"),
             Obstacle::NotAllowed(NotAllowed::User(user)) => format!("{does_not} allow the user {user}"),
             Obstacle::Outdated(table) => format!("must be upgraded to understand [{table}]"),
+            Obstacle::NoCommands => "must be upgraded to run commands".to_owned(),
             Obstacle::VolumeTaken => {
                 "can't give it a volume that another instance has (see volumes.exclusive)".to_owned()
             }
+            Obstacle::Confined => format!("{is} confined, and this code needs a trusted edge"),
             Obstacle::NoDocker => "can't reach Docker".to_owned(),
             Obstacle::Draining => format!("{is} draining"),
             Obstacle::Overloaded => format!("{is} overloaded"),

@@ -147,8 +147,15 @@ impl Tracked {
         if record.failures != self.record.failures {
             self.failures_since = None;
         }
+
+        // Without a desired count it looks as if it were updating, which each run of a command would cause.
+        self.record.runs.clone_from(&record.runs);
+        if self.record != record {
+            self.desired = None;
+        }
+
         self.record = record;
         self.revision = revision;
-        (self.due, self.desired, self.proposed_at, self.balanced_at) = Default::default();
+        (self.due, self.proposed_at, self.balanced_at) = Default::default();
     }
 }

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use tiebeam_api::deployment::{
-    DeployedInstanceView, DeploymentDetails, DeploymentState, DeploymentView, HostView, RollbackView, ScaleBy,
-    UnplacedView,
+    CommandRunState, DeployedInstanceView, DeploymentDetails, DeploymentState, DeploymentView, HostView, RollbackView,
+    ScaleBy, UnplacedView,
 };
 
 use super::allocation::{Allocation, Health};
@@ -15,6 +15,7 @@ use super::tracked::Tracked;
 use crate::assignment::{Assignment, Cause};
 use crate::deployment::{Rollout, Scaling};
 use crate::report::InstanceState;
+use crate::workload::describe_workload;
 
 /// The most instances in the details of a deployment. Healthy ones are left out first.
 const INSTANCES_SHOWN_MAX: usize = 1_000;
@@ -26,7 +27,7 @@ pub(super) fn deployment(tracked: &Tracked, hosts: &Hosts) -> DeploymentView {
 
     let mut view = DeploymentView::default();
     view.name.clone_from(&record.name);
-    view.runs = record.target.spec.workload().map(|workload| workload.to_string()).unwrap_or_default();
+    view.runs = describe_workload(&record.target.spec);
     view.version = record.target.number;
     view.desired = tracked.desired.or_else(|| record.count()).unwrap_or(0);
     view.healthy = count_numbers(healthy);
@@ -44,6 +45,7 @@ pub(super) fn deployment(tracked: &Tracked, hosts: &Hosts) -> DeploymentView {
     view.preparing = tracked.instances.all().any(|allocation| {
         allocation.health != Health::Failing && allocation.preparing(&hosts[allocation.host]).is_some()
     });
+    view.preparing |= record.runs.pre_deploy().is_some_and(|run| tracked.instances.commands.is_assigned(&run.id));
 
     let (state, waiting_for) = state(tracked, hosts, &view);
     view.state = state;
@@ -72,6 +74,7 @@ pub(super) fn details(tracked: &Tracked, hosts: &Hosts) -> DeploymentDetails {
     for (number, node) in tracked.data_nodes() {
         details.data.entry(hosts.name_of(node)).or_default().push(number);
     }
+    details.runs = tracked.record.runs.all().rev().map(|run| tracked.instances.commands.view(run, hosts)).collect();
     details
 }
 
@@ -91,8 +94,15 @@ pub(super) fn hosts<'a>(deployments: impl Iterator<Item = &'a Instances>, hosts:
     };
 
     let mut views: Vec<HostView> = hosts.iter().map(describe).collect();
-    for allocation in deployments.flat_map(Instances::all) {
-        count(&mut views[allocation.host], &allocation.assignment);
+    for instances in deployments {
+        for allocation in instances.all() {
+            count(&mut views[allocation.host], &allocation.assignment);
+        }
+        for assignment in instances.commands.assignments() {
+            if let Some(host) = hosts.find(assignment.node) {
+                count(&mut views[host], assignment);
+            }
+        }
     }
 
     let is_shown = |(view, host): &(HostView, &Host)| host.presence != Presence::Gone || !view.instances.is_empty();
@@ -126,6 +136,10 @@ fn state(tracked: &Tracked, hosts: &Hosts, view: &DeploymentView) -> (Deployment
     let stopping = hosts.stopping(&record.name).count();
     if record.is_deleted {
         return (DeploymentState::Deleting, format!("{} to stop", instances(stopping + allocations.count())));
+    }
+
+    if record.awaits_pre_deploy() {
+        return state_before_start(tracked, hosts);
     }
 
     if let Some(failing) = allocations.clone().find(|allocation| allocation.health == Health::Failing) {
@@ -179,6 +193,27 @@ fn state(tracked: &Tracked, hosts: &Hosts, view: &DeploymentView) -> (Deployment
         },
     };
     (DeploymentState::Updating, waiting_for)
+}
+
+/// Returns the state of a deployment whose target waits for its command in `[pre_deploy]`.
+fn state_before_start(tracked: &Tracked, hosts: &Hosts) -> (DeploymentState, String) {
+    let record = &tracked.record;
+    if let Some(failed) = &record.failed_update {
+        return (DeploymentState::Degraded, format!("tiebeam deploy restart {}, since {}", record.name, failed.reason));
+    }
+    let Some(run) = record.runs.pre_deploy() else {
+        return (DeploymentState::Updating, "the orchestrator's next step".to_owned());
+    };
+
+    let command = format!("the pre-deploy command of version {}", run.pre_deploy_of.unwrap_or_default());
+    let view = tracked.instances.commands.view(run, hosts);
+    if view.state == CommandRunState::Waiting && !view.reason.is_empty() {
+        return (DeploymentState::Degraded, format!("a node for {command}: {}", view.reason));
+    }
+
+    let place = view.node.map(|node| format!(" on {node}")).unwrap_or_default();
+    let progress = if view.reason.is_empty() { view.reason } else { format!(": {}", view.reason) };
+    (DeploymentState::Updating, format!("{command}{place}{progress}"))
 }
 
 fn assigned(tracked: &Tracked, allocation: &Allocation, host: &Host) -> DeployedInstanceView {

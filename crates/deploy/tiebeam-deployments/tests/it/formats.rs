@@ -5,7 +5,8 @@ use std::fmt::Debug;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tiebeam_deployments::{
-    Assignment, Change, Deployment, LogLine, LogRequest, Question, Request, Scaling, Write, keys,
+    Assignment, Change, Claims, CommandReport, Deployment, LogLine, LogRequest, Question, Request, RunOutcome, Scaling,
+    Write, keys,
 };
 use tiebeam_wire::NodeId;
 
@@ -25,6 +26,7 @@ fn golden<T: Serialize + DeserializeOwned + Debug>(json: &str) -> T {
 #[test]
 fn an_assignment_has_its_golden_key_and_bytes() {
     let assignment: Assignment = golden(ASSIGNMENT);
+    assert_eq!(tiebeam_deployments::AssignmentId::parse("17-4"), Some(assignment.id));
     let key = "tiebeam/deployments/assignments/5/web/1/17-4".to_owned();
     assert_eq!(Change::Assign(assignment.clone()).writes().unwrap(), [Write::Put(key.clone(), ASSIGNMENT.into())]);
     assert_eq!(Change::Unassign(assignment).writes().unwrap(), [Write::Delete(key)]);
@@ -100,6 +102,8 @@ fn the_messages_have_their_golden_bytes() {
     let prefetch = format!(r#"{{"assignment":{waiting},{rest},"details":{{"is_fetched":true}}}}"#);
     golden::<Request>(&format!(r#"{{"report":{{{node},"instances":[],"prefetches":[{prefetch}]}}}}"#));
     golden::<tiebeam_deployments::InstanceDetails>(r#"{"outdated_secrets":["KEY"]}"#);
+    let token = r#"{"assignment":{"fence":17,"sequence":4},"deployment":"web","instance":1,"sha256":"ab"}"#;
+    golden::<Request>(&format!(r#"{{"report":{{{node},"tokens":[{token}],"instances":[]}}}}"#));
     golden::<Request>(r#"{"wake":"web"}"#);
     golden::<LogRequest>(r#"{"deployment":"web","created":9,"instance":1,"after":7,"limit":100}"#);
     golden::<LogLine>(r#"{"sequence":8,"at_ms":7,"instance":1,"version":2,"text":"hello"}"#);
@@ -110,4 +114,32 @@ fn the_messages_have_their_golden_bytes() {
 fn questions_match_golden_bytes() {
     let questions = [Question::Deployments, Question::Details("a".to_owned()), Question::Hosts];
     assert_eq!(serde_json::to_string(&questions).unwrap(), r#"["deployments",{"details":"a"},"hosts"]"#);
+}
+
+#[test]
+fn runs_of_commands_have_their_golden_bytes() {
+    let spec = r#""spec":{"command":["a","b"],"timeout":"1h"}"#;
+    let end = r#""end":{"outcome":{"failed":{"exit_status":3,"reason":"why"}},"node":"edge","version":2,"lines":9}"#;
+    let run =
+        format!(r#"{{"id":"pre-deploy.2",{spec},"by":"ann","at_ms":7,"pre_deploy_of":2,"is_cancelled":true,{end}}}"#);
+    let record = Deployment::new(crate::model::spec("web", serde_json::json!({})), "ann", 7);
+    let record = serde_json::to_string(&record).unwrap();
+    golden::<Deployment>(
+        &record.replace(
+            r#""is_deleted":false"#,
+            &format!(r#""is_deleted":false,"awaiting_pre_deploy":[2],"runs":[{run}]"#),
+        ),
+    );
+    golden::<[RunOutcome; 2]>(r#"["succeeded","cancelled"]"#);
+
+    let terms = format!(r#"false,"terms":{{"command":{{"run":"a",{spec},"incarnation":2}}}}}}"#);
+    golden::<Assignment>(&ASSIGNMENT.replace("false}", &terms));
+    golden::<CommandReport>(concat!(
+        r#"{"assignment":{"fence":17,"sequence":4},"deployment":"web","run":"a","preparing":"b","image_digest":"c","#,
+        r#""outcome":"succeeded","lines":9}"#
+    ));
+
+    golden::<LogRequest>(r#"{"deployment":"web","created":9,"instance":1,"after":7,"limit":9,"version":2,"run":"a"}"#);
+    golden::<LogLine>(r#"{"sequence":8,"at_ms":7,"instance":0,"version":2,"text":"hello","run":"a"}"#);
+    golden::<Claims>(r#"{"routes":[],"tcp_ports":[],"answer_timeout":"5m"}"#);
 }

@@ -3,6 +3,7 @@
 //! Each tick checks the invariants that must hold at all times, and panics if one doesn't.
 
 mod agent;
+mod commands;
 mod processes;
 mod store;
 

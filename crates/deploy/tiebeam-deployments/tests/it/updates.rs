@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 use tiebeam_api::deployment::DeploymentState;
-use tiebeam_deployments::{Cause, ChangeRefused, Deployment, Report, Rollout, Version};
+use tiebeam_deployments::{Cause, ChangeRefused, Deployment, InstanceState, Report, Rollout, Version};
 
 use crate::model::{ClusterModel, Link, spec};
 use crate::moves::running;
@@ -58,6 +58,19 @@ fn a_broken_version_is_rolled_back_after_one_instance_with_the_reason() {
         assert_eq!(failure(&mut cluster), (2, format!("instance 0 has failed on edge-0: {reason}")));
         assert_eq!((cluster.processes.healthy("web"), cluster.starts(applied_at).len()), (vec![1; 3], 1));
     }
+}
+
+#[test]
+fn a_start_that_exceeds_the_timeout_says_so_beside_its_failed_check() {
+    let mut cluster = running(1, json!({ "count": 1 }));
+    cluster.falsify = |report| {
+        for instance in report.instances.iter_mut().filter(|instance| instance.assignment.version == 2) {
+            instance.state = InstanceState::Unhealthy("Connection refused".to_owned());
+        }
+    };
+    update(&mut cluster, release(1, "FAULT", "hangs"));
+    let reason = "instance 0 has failed on edge-0: it wasn't healthy within 20s (update.timeout): Connection refused";
+    assert_eq!(failure(&mut cluster), (2, reason.to_owned()));
 }
 
 #[test]

@@ -86,7 +86,11 @@ impl<'a> Attempts<'a> {
                 );
                 self.refusal = Some(format!("instance {} on node {}: {why}", instance.id, instance.node.0));
             }
-            failure @ Failure::Lost(_) if self.is_idempotent && self.losses.len() + 1 < LOSSES_MAX as usize => {
+            failure
+                if failure.may_be_transient_loss()
+                    && self.is_idempotent
+                    && self.losses.len() + 1 < LOSSES_MAX as usize =>
+            {
                 tracing::debug!(
                     deployment,
                     instance = %instance.id,

@@ -34,8 +34,11 @@ pub fn addresses(cluster: &Cluster, deployment: &str) -> Vec<String> {
     cluster.presence().topic(topic(deployment)).by_key().into_keys().collect()
 }
 
+/// Begins the name of the topic of presence that has the addresses of a deployment.
+pub const ADDRESSES_PREFIX: &str = "tiebeam/addresses/";
+
 pub(super) fn topic(deployment: &str) -> String {
-    format!("tiebeam/addresses/{deployment}")
+    format!("{ADDRESSES_PREFIX}{deployment}")
 }
 
 /// Returns where clients reach a bound address. For all interfaces, that is where other nodes reach this one.

@@ -1,18 +1,17 @@
 //! Follows the claims of all deployments, and keeps a copy on disk for a start without cores.
 
 use std::convert::Infallible;
-use std::fs::{self, File};
-use std::io::{self, Write as _};
+use std::io;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::future::join;
-use tiebeam_deployments::{Claims, Deployment, keys};
+use tiebeam_deployments::{Claims, Outline, keys};
 use tiebeam_kv_client::{Keys, KvError};
-use tiebeam_wire::checksum::crc32c;
 
+use super::saved_file;
 use super::state::State;
 use super::table::AllClaims;
 
@@ -72,11 +71,10 @@ fn apply(all: &mut AllClaims, key: &str, record: Option<&[u8]>) {
     all.remove(name);
     let Some(record) = record else { return };
     // The error of serde may quote a variable of the deployment.
-    let Ok(deployment) = serde_json::from_slice::<Deployment>(record) else {
+    let Ok(Outline { claims, .. }) = Outline::decode(record) else {
         tracing::error!(deployment = name, "record can't be read, so this node's listener doesn't offer it");
         return;
     };
-    let claims = deployment.claims();
     if claims != Claims::default() {
         all.insert(name.to_owned(), claims);
     }
@@ -120,32 +118,17 @@ fn warn_of_file(error: &io::Error) {
 }
 
 fn read(dir: &Path) -> io::Result<AllClaims> {
-    let text = match fs::read_to_string(dir.join(CLAIMS_FILE)) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(AllClaims::new()),
-        text => text?,
-    };
-    match text.split_once('\n') {
-        Some((_, json)) if with_checksum(json) == text => Ok(serde_json::from_str(json)?),
-        _ => Err(io::Error::other("file is damaged")),
-    }
+    saved_file::read(dir, CLAIMS_FILE)
 }
 
-/// Replaces the file atomically.
 fn write(dir: &Path, claims: &AllClaims) -> io::Result<()> {
-    let new = dir.join(format!("{CLAIMS_FILE}.new"));
-    let mut file = File::create(&new)?;
-    file.write_all(with_checksum(&serde_json::to_string(claims)?).as_bytes())?;
-    file.sync_all()?;
-    fs::rename(&new, dir.join(CLAIMS_FILE))?;
-    File::open(dir)?.sync_all()
-}
-
-fn with_checksum(json: &str) -> String {
-    format!("{:08x}\n{json}", crc32c(json.as_bytes()))
+    saved_file::write(dir, CLAIMS_FILE, claims)
 }
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
 
     #[test]

@@ -18,9 +18,9 @@ use tiebeam_world::{TaskGuard, lock};
 
 const TICK: Duration = Duration::from_secs(1);
 
-/// How long a connection may wait for the complete head of a request. Load balancers close theirs after a minute, and
-/// so never send a request on a connection that is being closed.
-const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(75);
+/// How long a connection may wait for the complete head of a request, by default. Most load balancers close theirs
+/// after a minute, and so never send a request on a connection that is being closed.
+pub(super) const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(75);
 
 /// How long a connection must have had no request before it is closed early. A busy client's next one may be on its
 /// way.
@@ -40,6 +40,8 @@ const PROBLEM_DURATION: Duration = Duration::from_secs(60);
 pub(super) struct Connections {
     limit: ConnectionLimit<LongestUnused>,
     silence_max: Duration,
+    /// The longest `timeouts.answer` of any deployment. A connection is silent while it waits for that.
+    longest_answer: Mutex<Duration>,
     calls: AtomicUsize,
     endless_calls: AtomicUsize,
     refused: AtomicU64,
@@ -102,16 +104,21 @@ pub(super) struct Call {
 }
 
 impl Connections {
-    pub(super) fn new(max: usize, silence_max: Duration) -> Arc<Self> {
-        let eviction = LongestUnused { replaceable: Vec::new(), keep_alive: KEEP_ALIVE_TIMEOUT };
+    pub(super) fn new(max: usize, keep_alive: Duration, silence_max: Duration) -> Arc<Self> {
+        let eviction = LongestUnused { replaceable: Vec::new(), keep_alive };
         Arc::new(Self {
             limit: ConnectionLimit::new(max, eviction),
             silence_max,
+            longest_answer: Mutex::default(),
             calls: AtomicUsize::new(0),
             endless_calls: AtomicUsize::new(0),
             refused: AtomicU64::new(0),
             refused_at: Mutex::new(None),
         })
+    }
+
+    pub(super) fn set_longest_answer(&self, timeout: Duration) {
+        *lock(&self.longest_answer) = timeout;
     }
 
     /// Returns a slot, at the limit that of an unused connection. Returns none if all are in use.
@@ -185,11 +192,12 @@ impl Connections {
     fn tick(&self) {
         let mut open = self.limit.lock();
         let keep_alive = open.eviction.keep_alive;
+        let silence_max = self.silence_max.max(*lock(&self.longest_answer));
 
         let mut replaceable = Vec::new();
         for (id, entry) in open.connections_mut() {
             entry.advance();
-            if entry.unused >= keep_alive + GRACE || entry.silent >= self.silence_max + GRACE {
+            if entry.unused >= keep_alive + GRACE || entry.silent >= silence_max + GRACE {
                 tracing::debug!(
                     ?id,
                     unused = ?entry.unused,
@@ -364,7 +372,7 @@ mod tests {
 
     #[test]
     fn new_connection_replaces_only_an_unused_one_and_the_oldest_first() {
-        let all = Connections::new(3, SILENCE);
+        let all = Connections::new(3, KEEP_ALIVE_TIMEOUT, SILENCE);
         let [busy, old] = [(); 2].map(|()| all.admit().unwrap());
         pass(&all, 5 * TICK);
         let young = all.admit().unwrap();
@@ -381,7 +389,7 @@ mod tests {
 
     #[test]
     fn services_that_hang_leave_room_for_others() {
-        let all = Connections::new(64, SILENCE);
+        let all = Connections::new(64, KEEP_ALIVE_TIMEOUT, SILENCE);
         let services: [Arc<AtomicUsize>; 4] = Default::default();
         let fill = |service: &Arc<AtomicUsize>| std::iter::from_fn(|| all.begin_call(service)).collect::<Vec<_>>();
         let calls = services.each_ref().map(fill);
@@ -393,7 +401,7 @@ mod tests {
 
     #[test]
     fn slow_head_and_stalled_answer_end_their_connections_but_a_tunnel_stays() {
-        let all = Connections::new(3, SILENCE);
+        let all = Connections::new(3, KEEP_ALIVE_TIMEOUT, SILENCE);
         let [slow, stalled, tunnel] = [(); 3].map(|()| all.admit().unwrap());
         stalled.connection.is_write_blocked.store(true, Relaxed);
         tunnel.connection.become_tunnel(all.begin_call(&Arc::default()).unwrap());
@@ -412,7 +420,7 @@ mod tests {
 
     #[test]
     fn stop_closes_unused_connections_and_spares_those_whose_next_request_may_be_on_its_way() {
-        let all = Connections::new(2, SILENCE);
+        let all = Connections::new(2, KEEP_ALIVE_TIMEOUT, SILENCE);
         let [unused, active] = [(); 2].map(|()| all.admit().unwrap());
         pass(&all, 30 * TICK);
         drop(active.connection.begin_request());

@@ -5,7 +5,8 @@ use std::net::{IpAddr, SocketAddr};
 use http::{HeaderMap, HeaderName, HeaderValue};
 use tiebeam_admin::Network;
 
-const FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
+use crate::headers::FORWARDED_FOR as FOR;
+
 const PROTO: HeaderName = HeaderName::from_static("x-forwarded-proto");
 const HOST: HeaderName = HeaderName::from_static("x-forwarded-host");
 pub(super) const PREFIX: HeaderName = HeaderName::from_static("x-forwarded-prefix");
@@ -40,12 +41,25 @@ impl Peer {
         for name in forged {
             headers.remove(name);
         }
-        let client = if self.is_trusted { self.client_behind(headers, proxies) } else { self.address };
+        let client = self.client(headers, proxies);
         headers.insert(FOR, if client == self.address { self.address_text.clone() } else { to_header(client) });
         let scheme = if self.transport == Transport::Https { "https" } else { "http" };
         headers.entry(PROTO).or_insert_with(|| HeaderValue::from_static(scheme));
         headers.entry(HOST).or_insert(host);
         client
+    }
+
+    /// Returns the address of a request's client.
+    pub(super) fn client(&self, headers: &HeaderMap, proxies: &[Network]) -> IpAddr {
+        if self.is_trusted { self.client_behind(headers, proxies) } else { self.address }
+    }
+
+    /// Returns whether a request's client has used HTTPS, here or at a trusted proxy.
+    pub(super) fn is_https(&self, headers: &HeaderMap) -> bool {
+        match headers.get(PROTO).filter(|_| self.is_trusted) {
+            Some(scheme) => scheme.as_bytes().get(..5).is_some_and(|scheme| scheme.eq_ignore_ascii_case(b"https")),
+            None => self.transport == Transport::Https,
+        }
     }
 
     fn may_send(&self, name: &str) -> bool {
@@ -112,6 +126,14 @@ mod tests {
             headers.iter().map(|(name, value)| format!("{name}: {}", value.to_str().unwrap())).collect();
         lines.sort();
         lines
+    }
+
+    #[test]
+    fn only_a_trusted_proxy_can_vouch_for_https() {
+        let headers = HeaderMap::from_iter([(PROTO, HeaderValue::from_static("https"))]);
+        let proxies: [Network; 1] = ["10.0.0.0/8".parse().unwrap()];
+        let is_https = |from: &str| Peer::new(from.parse().unwrap(), Transport::Http, &proxies).is_https(&headers);
+        assert_eq!(["10.0.0.1", "192.0.2.9"].map(is_https), [true, false]);
     }
 
     #[test]

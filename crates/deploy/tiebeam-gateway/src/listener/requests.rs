@@ -1,27 +1,31 @@
 //! Answers one request: finds its deployment, checks the caller's right, and hands it to the proxy.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use axum::body::Body;
 use axum::extract::Request;
 use axum::response::{IntoResponse as _, Redirect, Response};
 use bytes::Bytes;
-use futures::StreamExt as _;
 use futures::future::BoxFuture;
+use futures::{FutureExt as _, StreamExt as _};
+use http::uri::Authority;
 use http::{HeaderValue, Method, StatusCode, Uri, Version, header};
 use hyper::body::{Body as HttpBody, Frame, Incoming, SizeHint};
 use tiebeam_admin::Problem;
+use tiebeam_cluster::ConfinedEdges as _;
 
+use super::access_log::LogEntry;
+use super::challenges::CHALLENGE_PATH;
 use super::connections::{Call, Connection, RunningRequest};
 use super::forwarded::{self, Peer, Transport};
 use super::state::{ActorHandler, Phase, State};
 use super::table::{Route, has_parent_segment};
-use super::{claims, credentials};
+use super::{addresses, claims, credentials, redirect};
 use crate::proxy::{self, ERROR_HEADER};
 use crate::subscription::is_subscription;
 
@@ -37,6 +41,8 @@ const TABLE_TIMEOUT: Duration = Duration::from_secs(5);
 /// How often the right to a stream without an end is checked again.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(2);
 
+const NO_HOST: &str = "the request needs one valid header Host";
+
 const INCOMPLETE: &str = "this node can't serve all deployments, since it has reached no core since its start";
 
 const NO_TABLE: &str = "this node doesn't know the deployments yet, since it reaches no majority of the cores";
@@ -46,6 +52,8 @@ pub(super) struct Session {
     pub(super) state: Arc<State>,
     pub(super) connection: Arc<Connection>,
     pub(super) peer: Peer,
+    /// The address of the socket that has accepted the connection.
+    pub(super) bound: SocketAddr,
 }
 
 /// The body of an answer. Its request counts as running until the body is sent.
@@ -54,6 +62,7 @@ pub(super) struct AnswerBody {
     /// Completes when the caller has lost the right to the service.
     revoked: Option<BoxFuture<'static, ()>>,
     call: Option<Call>,
+    log_entry: Option<Box<LogEntry>>,
     _running: Option<RunningRequest>,
 }
 
@@ -65,7 +74,13 @@ impl Session {
         self.connection.needs_reset.store(version == Version::HTTP_10, Ordering::Relaxed);
         let running = self.connection.begin_request();
 
-        let mut answer = self.route(request.map(Body::new)).await.unwrap_or_else(refusal);
+        let request = request.map(Body::new);
+        let mut log_entry = self.begin_log_entry(&request);
+        let mut answer = self.route(request, log_entry.as_deref_mut()).await.unwrap_or_else(refusal);
+        if let Some(entry) = &mut log_entry {
+            entry.set_answer(answer.status(), answer.headers());
+        }
+        answer.body_mut().log_entry = log_entry;
         answer.body_mut()._running = Some(running);
 
         if answer.status() == StatusCode::SWITCHING_PROTOCOLS
@@ -86,7 +101,24 @@ impl Session {
         answer
     }
 
-    async fn route(&self, request: Request) -> Result<Answer, Problem> {
+    fn begin_log_entry(&self, request: &Request) -> Option<Box<LogEntry>> {
+        let log = self.state.options.access_log.as_ref()?;
+        let path = request.uri().path();
+        if path == HEALTH_PATH {
+            return None;
+        }
+
+        let client = self.peer.client(request.headers(), &self.state.config.trusted_proxies);
+        let mut entry =
+            log.begin(request, client, if self.peer.is_https(request.headers()) { "https" } else { "http" });
+        if path.starts_with(ACTORS_PATH) {
+            // The query may have a token.
+            path.clone_into(&mut entry.line.target);
+        }
+        Some(entry)
+    }
+
+    async fn route(&self, request: Request, mut log_entry: Option<&mut LogEntry>) -> Result<Answer, Problem> {
         if request.uri().path() == HEALTH_PATH {
             return self.health();
         }
@@ -94,7 +126,23 @@ impl Session {
             return Err(Problem::invalid("this address serves HTTPS; hint: use https:// instead of http://"));
         }
 
+        if let Some(token) = request.uri().path().strip_prefix(CHALLENGE_PATH)
+            && let Some(answer) = self.state.challenges.answer(&self.state.context.kv, token).boxed().await
+        {
+            return Ok(answer.into_response().map(AnswerBody::new));
+        }
+        if self.state.options.redirects_to_https
+            && self.peer.transport == Transport::Http
+            && !self.peer.is_https(request.headers())
+        {
+            return self.redirect_to_https(&request);
+        }
+
         if let Some((path, handler)) = request.uri().path().strip_prefix(ACTORS_PATH).zip(self.state.actors.get()) {
+            if self.is_confined() {
+                let hint = "use the ingress of a trusted node";
+                return Err(Problem::forbidden(format!("a confined edge can't reach durable actors; hint: {hint}")));
+            }
             return Ok(self.answer_for_actor(handler, path.to_owned(), request).await);
         }
 
@@ -105,7 +153,7 @@ impl Session {
         }
         let table = table.ok_or_else(|| Problem::unavailable(NO_TABLE))?;
 
-        let host = host(&request).ok_or_else(|| Problem::invalid("the request needs one valid header Host"))?;
+        let host = self.host(&request)?;
         let Some(route) = table.find(host.to_str().unwrap_or_default(), request.uri().path()) else {
             tracing::debug!(?host, "request refused: no deployment exposes its host and path");
             self.state.unrouted.fetch_add(1, Ordering::Relaxed);
@@ -113,6 +161,9 @@ impl Session {
             return Err(Problem::not_found(format!("no deployment exposes the path {path:?} at the host {host:?}")));
         };
 
+        if let Some(entry) = &mut log_entry {
+            entry.line.deployment = Some(route.service.name.clone());
+        }
         let Some(mut call) = self.state.connections.begin_call(&route.service.calls) else {
             tracing::debug!(deployment = %route.service.name, "request refused: its service has too many calls");
             route.service.count_response(StatusCode::SERVICE_UNAVAILABLE);
@@ -120,13 +171,32 @@ impl Session {
         };
 
         let method = request.method().clone();
-        let mut answer = self.forward(route, host, request).await.unwrap_or_else(refusal);
+        let mut answer = self.forward(route, host, request, log_entry).await.unwrap_or_else(refusal);
         if is_subscription(&method, answer.headers()) {
             call.set_endless();
         }
         answer.body_mut().call = Some(call);
         route.service.count_response(answer.status());
         Ok(answer)
+    }
+
+    /// Returns the host that a request addresses. HTTP/1.0 needs none, and then means the listener's own address.
+    fn host(&self, request: &Request) -> Result<HeaderValue, Problem> {
+        if let Some(host) = named_host(request) {
+            return Ok(host);
+        }
+        if request.version() != Version::HTTP_10 || request.headers().contains_key(header::HOST) {
+            return Err(Problem::invalid(NO_HOST));
+        }
+        let own = addresses::advertised(&self.state.context.cluster, self.bound);
+        HeaderValue::try_from(own.to_string()).map_err(Problem::invalid)
+    }
+
+    fn redirect_to_https(&self, request: &Request) -> Result<Answer, Problem> {
+        let host = Authority::try_from(self.host(request)?.as_bytes()).map_err(|_| Problem::invalid(NO_HOST))?;
+        let url = redirect::https_url(&host, request.uri(), self.bound.port(), self.state.https_port());
+        let location = HeaderValue::try_from(url).map_err(Problem::invalid)?;
+        Ok((StatusCode::PERMANENT_REDIRECT, [(header::LOCATION, location)]).into_response().map(AnswerBody::new))
     }
 
     async fn answer_for_actor(&self, handler: &ActorHandler, path: String, request: Request) -> Answer {
@@ -152,6 +222,12 @@ impl Session {
         answer
     }
 
+    /// Returns whether this node is a confined edge, which knows no users.
+    fn is_confined(&self) -> bool {
+        let cluster = &self.state.context.cluster;
+        cluster.is_confined(cluster.node())
+    }
+
     fn health(&self) -> Result<Answer, Problem> {
         if self.state.phase() != Phase::Serving {
             return Err(Problem::unavailable("this node is stopping"));
@@ -163,8 +239,14 @@ impl Session {
         Ok("ok\n".into_response().map(AnswerBody::new))
     }
 
-    async fn forward(&self, route: &Route, host: HeaderValue, mut request: Request) -> Result<Answer, Problem> {
-        let Route { claim, service } = route;
+    async fn forward(
+        &self,
+        route: &Route,
+        host: HeaderValue,
+        mut request: Request,
+        log_entry: Option<&mut LogEntry>,
+    ) -> Result<Answer, Problem> {
+        let Route { claim, service, .. } = route;
         if self.state.lacks_since_start(&service.name) {
             tracing::debug!(deployment = %service.name, "request refused: no instance since a start without cores");
             return Err(Problem::unavailable(INCOMPLETE));
@@ -183,6 +265,10 @@ impl Session {
         let mut token = None;
         if !claim.public {
             token = Some(Box::pin(self.authorize(&service.name, client, &mut request)).await?);
+            if let Some(entry) = log_entry {
+                entry.line.user =
+                    request.headers().get(forwarded::USER).and_then(|user| user.to_str().ok()).map(str::to_owned);
+            }
         }
         credentials::remove_from_request(request.headers_mut());
 
@@ -194,7 +280,7 @@ impl Session {
             strip_prefix(&mut request, &claim.prefix).map_err(Problem::invalid)?;
         }
 
-        let mut answer = match service.client.proxy(request).await {
+        let mut answer = match route.client.proxy(request).await {
             Ok(response) => response.map(|body| AnswerBody::new(Body::new(body))),
             Err(error) => return Ok(proxy::error_response(&error).map(AnswerBody::new)),
         };
@@ -213,6 +299,12 @@ impl Session {
 
     /// Replaces the request's token with the name of its owner, and returns the token.
     async fn authorize(&self, service: &str, client: IpAddr, request: &mut Request) -> Result<String, Problem> {
+        if self.is_confined() {
+            let hint = format!("call /services/{service}/ of the HTTP API, or use the ingress of a trusted node");
+            let reason = "isn't public, and the ingress of a confined edge can't check tokens";
+            return Err(Problem::forbidden(format!("service {service:?} {reason}; hint: {hint}")));
+        }
+
         let Some(token) = credentials::take_token(request.headers_mut()) else {
             let hint = "send a token as `Authorization: Bearer`, or set expose.public in its deployment";
             return Err(Problem::new(
@@ -250,8 +342,8 @@ async fn wait_for_revocation(state: Arc<State>, token: String, client: IpAddr, s
     }
 }
 
-/// Returns the host that a request addresses. That of its target goes before the header (RFC 9112, section 3.2).
-fn host(request: &Request) -> Option<HeaderValue> {
+/// Returns the host that a request names. That of its target goes before the header (RFC 9112, section 3.2).
+fn named_host(request: &Request) -> Option<HeaderValue> {
     let mut headers = request.headers().get_all(header::HOST).into_iter();
     let host = match (request.uri().authority(), headers.next(), headers.next()) {
         (Some(authority), _, None) => HeaderValue::from_str(authority.as_str()).ok()?,
@@ -312,7 +404,7 @@ fn refusal(problem: Problem) -> Answer {
 
 impl AnswerBody {
     fn new(body: Body) -> Self {
-        Self { body, revoked: None, call: None, _running: None }
+        Self { body, revoked: None, call: None, log_entry: None, _running: None }
     }
 }
 
@@ -324,7 +416,12 @@ impl HttpBody for AnswerBody {
         if self.revoked.take_if(|revoked| revoked.as_mut().poll(cx).is_ready()).is_some() {
             return Poll::Ready(Some(Err(axum::Error::new("the caller has lost the right to the service"))));
         }
-        Pin::new(&mut self.body).poll_frame(cx)
+
+        let frame = ready!(Pin::new(&mut self.body).poll_frame(cx));
+        if let (Some(entry), Some(Ok(frame))) = (&mut self.log_entry, &frame) {
+            entry.line.bytes += frame.data_ref().map_or(0, |data| data.len() as u64);
+        }
+        Poll::Ready(frame)
     }
 
     fn is_end_stream(&self) -> bool {

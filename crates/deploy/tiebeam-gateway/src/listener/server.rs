@@ -25,6 +25,7 @@ use super::forwarded::{Peer, Transport};
 use super::requests::{self, Session};
 use super::sockets::{self, ClientStream, HttpSocket, Stream};
 use super::state::State;
+use crate::headers::HEADERS_MAX;
 
 /// The largest head of a request. It also bounds the buffers of a connection.
 const HEAD_BYTES_MAX: u32 = 64 * 1024;
@@ -49,6 +50,7 @@ const REFUSAL_TIMEOUT: Duration = Duration::from_secs(2);
 
 struct Server {
     state: Arc<State>,
+    address: SocketAddr,
     tls: Option<Tls>,
     http: Builder<TokioExecutor>,
 }
@@ -56,7 +58,7 @@ struct Server {
 /// Accepts connections until the listener is closed. They outlive this future.
 pub(super) async fn serve(state: Arc<State>, socket: HttpSocket) {
     let mut http = Builder::new(TokioExecutor::new());
-    http.http1().max_buf_size(HEAD_BYTES_MAX as usize);
+    http.http1().max_buf_size(HEAD_BYTES_MAX as usize).max_headers(HEADERS_MAX);
     http.http2()
         .max_header_list_size(HEAD_BYTES_MAX)
         .max_concurrent_streams(STREAMS_MAX)
@@ -64,7 +66,7 @@ pub(super) async fn serve(state: Arc<State>, socket: HttpSocket) {
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
         .initial_connection_window_size(4 * STREAM_WINDOW_BYTES);
 
-    let server = Arc::new(Server { state, tls: socket.tls, http });
+    let server = Arc::new(Server { state, address: socket.address, tls: socket.tls, http });
     let refusals = Refusals::new(REFUSALS_MAX);
     while let Some((stream, from)) = sockets::accept(&server.state, &socket.listener).await {
         let server = Arc::clone(&server);
@@ -97,7 +99,8 @@ impl Server {
         let Some((stream, transport)) = opened else { return };
 
         let peer = Peer::new(from.ip(), transport, &self.state.config.trusted_proxies);
-        let session = Arc::new(Session { state: Arc::clone(&self.state), connection: Arc::clone(&connection), peer });
+        let state = Arc::clone(&self.state);
+        let session = Arc::new(Session { state, connection: Arc::clone(&connection), peer, bound: self.address });
         let service = service_fn(move |request| Arc::clone(&session).answer(request).map(Ok::<_, Infallible>));
         let stream = TokioIo::new(ClientStream::new(stream, slot));
         let mut serving = pin!(self.http.serve_connection_with_upgrades(stream, service));

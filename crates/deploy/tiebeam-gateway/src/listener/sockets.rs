@@ -8,6 +8,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use bytes::Bytes;
 use socket2::SockRef;
 use tiebeam_admin::Tls;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -15,6 +16,7 @@ use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio_rustls::server::TlsStream;
 
 use super::connections::Slot;
+use super::raw_targets::TargetEncoder;
 use super::state::{Phase, State};
 
 /// How many connections may wait to be accepted. All clients of a node that has stopped come at once.
@@ -82,11 +84,14 @@ pub(super) struct ClientStream {
     stream: Box<dyn Stream>,
     slot: Slot,
     is_shut_down: bool,
+    targets: TargetEncoder,
+    /// What was read and encoded, but not yet passed on.
+    encoded: Bytes,
 }
 
 impl ClientStream {
     pub(super) fn new(stream: Box<dyn Stream>, slot: Slot) -> Self {
-        Self { stream, slot, is_shut_down: false }
+        Self { stream, slot, is_shut_down: false, targets: TargetEncoder::new(), encoded: Bytes::new() }
     }
 
     /// Discards what the client still sends, until it closes or the unused connection is cut. A close with unread bytes
@@ -132,8 +137,18 @@ impl Drop for ClientStream {
 impl AsyncRead for ClientStream {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         self.check_cut(cx)?;
-        let read = Pin::new(&mut self.stream).poll_read(cx, buffer);
-        self.observe(read)
+        if self.encoded.is_empty() {
+            let filled = buffer.filled().len();
+            let read = Pin::new(&mut self.stream).poll_read(cx, buffer);
+            ready!(self.observe(read))?;
+            let Some(encoded) = self.targets.encode(&buffer.filled()[filled..]) else { return Poll::Ready(Ok(())) };
+            buffer.set_filled(filled);
+            self.encoded = encoded.into();
+        }
+
+        let fitting = self.encoded.len().min(buffer.remaining());
+        buffer.put_slice(&self.encoded.split_to(fitting));
+        Poll::Ready(Ok(()))
     }
 }
 

@@ -15,7 +15,9 @@ use tiebeam_metrics::Scrape;
 use tiebeam_subsystem::Context;
 use tokio::sync::watch;
 
-use super::connections::Connections;
+use super::access_log::AccessLog;
+use super::challenges::Challenges;
+use super::connections::{Connections, KEEP_ALIVE_TIMEOUT};
 use super::table::{AllClaims, Table};
 use crate::gateway::Gateway;
 
@@ -39,6 +41,24 @@ pub struct ListenerConfig {
     pub dir: PathBuf,
 }
 
+/// Further settings of a listener for services.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct ListenerOptions {
+    /// How long a connection stays open without a request.
+    pub keep_alive: Duration,
+    /// Whether requests over plain HTTP get a redirect to HTTPS.
+    pub redirects_to_https: bool,
+    /// The log that gets a line for each request.
+    pub access_log: Option<Arc<AccessLog>>,
+}
+
+impl Default for ListenerOptions {
+    fn default() -> Self {
+        Self { keep_alive: KEEP_ALIVE_TIMEOUT, redirects_to_https: false, access_log: None }
+    }
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Phase {
     Serving,
@@ -53,6 +73,7 @@ pub type ActorHandler = Box<dyn Fn(String, Request) -> BoxFuture<'static, Respon
 
 pub(super) struct State {
     pub(super) config: ListenerConfig,
+    pub(super) options: ListenerOptions,
     /// The scheme and the address of each socket for HTTP.
     pub(super) origins: Vec<(&'static str, SocketAddr)>,
     pub(super) context: Context,
@@ -66,6 +87,7 @@ pub(super) struct State {
     pub(super) phase: watch::Sender<Phase>,
     /// The claimed ports that can't be opened, each with the reason.
     pub(super) closed_ports: Mutex<BTreeMap<u16, String>>,
+    pub(super) challenges: Challenges,
     pub(super) failed_handshakes: AtomicU64,
     pub(super) unrouted: AtomicU64,
     pub(super) actors: OnceLock<ActorHandler>,
@@ -77,6 +99,7 @@ pub(super) struct State {
 impl State {
     pub(super) fn new(
         config: ListenerConfig,
+        options: ListenerOptions,
         origins: Vec<(&'static str, SocketAddr)>,
         context: Context,
         gateway: Gateway,
@@ -84,8 +107,9 @@ impl State {
     ) -> Self {
         let silence = config.idle_timeout.max(config.answer_timeout);
         Self {
-            connections: Connections::new(config.connections_max, silence),
+            connections: Connections::new(config.connections_max, options.keep_alive, silence),
             config,
+            options,
             origins,
             context,
             gateway,
@@ -94,6 +118,7 @@ impl State {
             phase: watch::Sender::new(Phase::Serving),
             is_restored: AtomicBool::new(false),
             closed_ports: Mutex::default(),
+            challenges: Challenges::default(),
             failed_handshakes: AtomicU64::new(0),
             unrouted: AtomicU64::new(0),
             actors: OnceLock::new(),
@@ -104,6 +129,11 @@ impl State {
 
     pub(super) fn phase(&self) -> Phase {
         *self.phase.borrow()
+    }
+
+    /// Returns the port at which the listener serves HTTPS, if it does.
+    pub(super) fn https_port(&self) -> Option<u16> {
+        self.origins.iter().find(|(scheme, _)| *scheme == "https").map(|(_, address)| address.port())
     }
 
     pub(super) fn table(&self) -> Option<Arc<Table>> {
@@ -128,6 +158,8 @@ impl State {
     pub(super) fn set_claims(&self, claims: AllClaims) {
         let ListenerConfig { answer_timeout, idle_timeout, .. } = self.config;
         let client = |name: &str| self.gateway.client(name).answer_timeout(answer_timeout).idle_timeout(idle_timeout);
+        let longest = claims.values().filter_map(|claimed| claimed.answer_timeout).max();
+        self.connections.set_longest_answer(longest.map_or(Duration::ZERO, |timeout| timeout.duration()));
         let table = Table::new(claims, self.table().as_deref(), client);
         self.table.send_replace(Some(Arc::new(table)));
     }
@@ -142,6 +174,9 @@ impl State {
         );
         let help = "Requests whose host and path lead to no deployment.";
         scrape.counter("tiebeam_gateway_unrouted_requests_total", help, self.unrouted.load(Ordering::Relaxed));
+        let lost = self.options.access_log.as_ref().map_or(0, |log| log.lost_lines());
+        let help = "Lines that the access log lacks, because its disk was slow or failed.";
+        scrape.counter("tiebeam_gateway_access_log_lost_lines_total", help, lost);
         self.table().unwrap_or_default().measure(scrape);
     }
 }

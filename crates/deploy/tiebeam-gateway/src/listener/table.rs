@@ -31,6 +31,8 @@ pub(super) struct Table {
 pub(super) struct Route {
     pub(super) claim: RouteClaim,
     pub(super) service: Arc<Service>,
+    /// The client of the service, with the timeout that its deployment has now.
+    pub(super) client: DeploymentClient,
 }
 
 /// A deployment with claims. It passes from each table to the next, with its counters.
@@ -49,12 +51,16 @@ impl Table {
         for (name, claimed) in &claims {
             let known = before.and_then(|before| before.services.get(name)).cloned();
             let service = known.unwrap_or_else(|| Arc::new(Service::new(name, client(name))));
+            let client = match claimed.answer_timeout {
+                Some(timeout) => service.client.clone().answer_timeout(timeout.duration()),
+                None => service.client.clone(),
+            };
             for claim in &claimed.routes {
                 let routes = match &claim.host {
                     Some(host) => table.by_host.entry(host.trim_start_matches('*').to_owned()).or_default(),
                     None => &mut table.any_host,
                 };
-                routes.push(Route { claim: claim.clone(), service: Arc::clone(&service) });
+                routes.push(Route { claim: claim.clone(), service: Arc::clone(&service), client: client.clone() });
             }
             table.ports.extend(claimed.tcp_ports.iter().map(|port| (*port, Arc::clone(&service))));
             table.services.insert(name.clone(), service);

@@ -26,6 +26,7 @@ use tokio::task::coop::unconstrained;
 use super::socket::{RequestSocket, is_idle};
 use crate::byte_stream::ByteStream;
 use crate::exchange::{Answer, Content};
+use crate::headers::HEADERS_MAX;
 use crate::message::Failure;
 use crate::upload::Upload;
 
@@ -104,7 +105,7 @@ impl Http1Pool {
         });
         let response = response.await.map_err(|mut error| match error.take_message() {
             Some(_) => Failure::Busy("it closed the connection before the request".to_owned()),
-            None => Failure::Lost(format!("its connection ended: {}", error_chain(&error.into_error()))),
+            None => lost(&error.into_error()),
         })?;
 
         let (head, body) = response.into_parts();
@@ -130,6 +131,14 @@ impl Http1Pool {
     }
 }
 
+fn lost(error: &hyper::Error) -> Failure {
+    if error.is_parse() {
+        Failure::invalid_answer(&error_chain(error))
+    } else {
+        Failure::Lost(format!("its connection ended: {}", error_chain(error)))
+    }
+}
+
 /// Closes connections as they expire, until none is idle.
 async fn close_expired(pool: Weak<Http1Pool>) {
     loop {
@@ -148,7 +157,14 @@ async fn close_expired(pool: Weak<Http1Pool>) {
 impl Connection {
     pub(super) fn new(stream: TcpStream) -> Self {
         let socket = TokioIo::new(RequestSocket(stream));
-        let handshake = http1::Builder::new().max_buf_size(BUFFER_BYTES_MAX).handshake(socket).now_or_never();
+        let handshake = http1::Builder::new()
+            .max_buf_size(BUFFER_BYTES_MAX)
+            .max_headers(HEADERS_MAX)
+            // A proxy has to repair both (RFC 9112, sections 5.1 and 5.2).
+            .allow_spaces_after_header_name_in_responses(true)
+            .allow_obsolete_multiline_headers_in_responses(true)
+            .handshake(socket)
+            .now_or_never();
         let (sender, driver) = handshake.and_then(Result::ok).expect("HTTP/1 exchanges nothing before a request");
         Self { sender, driver: Some(Box::new(driver)) }
     }

@@ -193,3 +193,31 @@ async fn deployed_actor_takes_its_own_messages_and_json() {
     let typed = host.cluster.services().client::<Counter>(SERVICE, Policy::default());
     assert_eq!(typed.call(1, Duration::from_secs(30)).await, Ok(42));
 }
+
+#[tokio::test]
+async fn metrics_count_failures_of_the_service_and_leave_unknown_names_out() {
+    let host = Host::core().await;
+    let client = host.gateway.client(SERVICE);
+    let good = host.serve("0", echo());
+    client.call_bytes("1".into()).await.unwrap();
+    client.proxy(http::Request::post("/").body(axum::body::Body::from("2")).unwrap()).await.unwrap();
+    drop(good);
+    let _broken = host.serve("1", failing(Failure::Worker("it is broken".into())));
+    client.call_bytes("3".into()).await.unwrap_err();
+    for name in ["stopped", "made-up"] {
+        host.gateway.client(name).call_bytes("4".into()).await.unwrap_err();
+    }
+
+    let mut scrape = tiebeam_metrics::Scrape::default();
+    tiebeam_gateway::measure_traffic(&host.gateway, &mut scrape);
+    let text = scrape.into_text();
+    for line in [
+        r#"tiebeam_gateway_requests_total{deployment="shop",outcome="ok"} 2"#,
+        r#"tiebeam_gateway_requests_total{deployment="shop",outcome="failed"} 1"#,
+        r#"tiebeam_gateway_requests_total{deployment="stopped",outcome="failed"} 1"#,
+        r#"tiebeam_gateway_request_seconds_count{deployment="shop"} 3"#,
+    ] {
+        assert!(text.lines().any(|found| found == line), "{line}: {text}");
+    }
+    assert!(!text.contains("made-up"), "{text}");
+}

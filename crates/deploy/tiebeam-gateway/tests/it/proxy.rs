@@ -468,3 +468,44 @@ async fn tcp_connection_ends_in_order_unless_it_is_cut() {
     pair.edge.cluster.shutdown().await;
     assert_eq!(socket.read_u8().await.unwrap_err().kind(), std::io::ErrorKind::ConnectionReset);
 }
+
+#[tokio::test]
+async fn answer_with_many_headers_a_space_before_a_colon_or_a_folded_line_is_passed_on() {
+    let (pair, server) = Pair::with_socket().await;
+    let text = format!("HTTP/1.0 200 OK\r\n{}spaced : 1\r\nfolded: 1\r\n 2\r\n\r\n", "many: 1\r\n".repeat(998));
+    for client in pair.clients() {
+        let (response, _socket) = tokio::join!(client.proxy(request("GET", "/", ())), answer(&server, &text));
+        let response = response.unwrap();
+        assert_eq!(response.headers().get_all("many").iter().count(), 998);
+        assert_eq!([&response.headers()["spaced"], &response.headers()["folded"]], ["1", "1 2"]);
+    }
+}
+
+#[tokio::test]
+async fn request_with_an_invalid_answer_is_not_repeated() {
+    let (pair, server) = Pair::with_socket().await;
+    for client in pair.clients() {
+        let (response, _socket) = tokio::join!(client.proxy(request("GET", "/", ())), answer(&server, "hello\r\n\r\n"));
+        let error = response.unwrap_err();
+        assert!(matches!(error, Error::Lost { .. }) && error.to_string().contains("isn't valid HTTP"), "{error}");
+        assert!(server.accept().now_or_never().is_none());
+    }
+}
+
+#[tokio::test]
+async fn redirect_loses_the_port_of_the_instance() {
+    let (pair, server) = Pair::with_socket().await;
+    let port = server.local_addr().unwrap().port();
+    let client = pair.edge.gateway.client(SERVICE);
+    for (target, location, expected) in [
+        ("http://shop.example/a", format!("http://shop.example:{port}/a/"), "/a/"),
+        ("http://shop.example/a", "http://shop.example:1/a/".to_owned(), "http://shop.example:1/a/"),
+        ("http://shop.example/a", "http://127.0.0.1/a/".to_owned(), "http://127.0.0.1/a/"),
+        ("/a", format!("http://127.0.0.1:{port}?b"), "/?b"),
+        ("/a", "http://127.0.0.1/a/".to_owned(), "/a/"),
+    ] {
+        let text = format!("HTTP/1.0 301 Moved\r\nlocation: {location}\r\n\r\n");
+        let (response, _socket) = tokio::join!(client.proxy(request("GET", target, ())), answer(&server, &text));
+        assert_eq!(response.unwrap().headers()["location"], expected);
+    }
+}

@@ -22,7 +22,7 @@ const KINDS_THAT_NEED_CODE: [&str; 2] = ["routes", "schedules"];
 
 /// The failures after which a first request is repeated. A wrong address is reported at once.
 pub(super) const BUSY: &[ErrorKind] = &[Unavailable, RateLimited];
-const BUSY_OR_DOWN: &[ErrorKind] = &[Unavailable, RateLimited, Unreachable, NoAnswer];
+pub(super) const BUSY_OR_DOWN: &[ErrorKind] = &[Unavailable, RateLimited, Unreachable, NoAnswer];
 
 pub(super) fn make(node: &Node, mut application: Application, plan: &Plan, output: Output) -> Result<()> {
     let total = plan.changes.len();

@@ -67,6 +67,7 @@ pub(super) fn print(change: &PlannedChange, differences: &[Difference], output: 
     let note = match action {
         ChangeAction::Delete if *deletes_data => ", with its data",
         _ if *deletes_data => ", which destroys data",
+        ChangeAction::Finish if id.kind == "deployments" => ", whose last change was rolled back or interrupted",
         ChangeAction::Finish => ", whose last change was interrupted",
         _ => "",
     };

@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use serde_json::{Value, json};
 use tiebeam_api::declared::{DeclaredResource, ResourceId};
 
 use super::document::{Document, read_text};
 use super::lines::join;
-use super::search;
 use super::variables::{VariableArgs, Variables};
+use super::{search, single};
 use crate::deploy::file::pack;
 use crate::deploy::file::upload::Uploads;
 
@@ -31,7 +31,7 @@ pub(super) struct Resource {
     pub(super) spec: Value,
     pub(super) uploads: Option<Uploads>,
     document: Rc<Document>,
-    /// The path of its table in the document, before variables are filled in.
+    /// The path of its table in the document, before variables are filled in. Empty if it is the whole document.
     table: String,
     included: Option<Included>,
 }
@@ -57,6 +57,12 @@ impl Application {
         let mut variables = Variables::new(defaults(&documents, &mut errors), args)?;
         let mut application = Self::default();
         for document in &documents {
+            if let Some(name) = single::name(&document.keys) {
+                if let Err(error) = application.read_single(document, name, &mut variables) {
+                    errors.push(error.to_string());
+                }
+                continue;
+            }
             if let Err(error) = application.read_name(document, &mut variables) {
                 errors.push(format!("{}: application: {error}", document.position("application")));
             }
@@ -100,28 +106,41 @@ impl Application {
     fn read_resources(&mut self, document: &Rc<Document>, variables: &mut Variables, errors: &mut Vec<String>) {
         for (kind, tables) in document.keys.iter().filter(|(key, _)| !HEADER_KEYS.contains(&key.as_str())) {
             let Some(tables) = tables.as_object() else {
-                let hint = "for the file of a single resource, write file = \"PATH\" in such a table";
+                let hint = "a file with a single resource needs its name, as in name = \"web\"; include a workflow \
+                            or a schema with file = \"PATH\" in such a table";
                 errors.push(format!("{}: {kind}: expected tables [KIND.NAME]; hint: {hint}", document.position(kind)));
                 continue;
             };
 
             for (name, spec) in tables {
                 let document = Rc::clone(document);
-                let mut resource =
+                let resource =
                     Resource { spec: spec.clone(), uploads: None, document, table: join(kind, name), included: None };
-                let mut id = ResourceId::new(kind, name);
-
-                if let Err(error) = resource.complete(&mut id, variables) {
-                    errors.push(resource.locate(&id, &format!("{error:#}")));
-                } else if let Some(first) = self.resources.get(&id) {
-                    errors.push(
-                        resource.locate(&id, &format!("{} declares it too", first.document.position(&first.table))),
-                    );
-                } else {
-                    self.resources.insert(id, resource);
+                if let Err(error) = self.add(ResourceId::new(kind, name), resource, variables) {
+                    errors.push(error.to_string());
                 }
             }
         }
+    }
+
+    fn read_single(&mut self, document: &Rc<Document>, name: &str, variables: &mut Variables) -> Result<()> {
+        let kind = single::kind(&document.keys).map_err(|error| anyhow!("{}: {error}", document.position("name")))?;
+        let spec = document.keys.clone().into();
+        let document = Rc::clone(document);
+        let resource = Resource { spec, uploads: None, document, table: String::new(), included: None };
+        self.add(ResourceId::new(kind, name), resource, variables)
+    }
+
+    /// Completes a resource and adds it. An error begins with its file and line.
+    fn add(&mut self, mut id: ResourceId, mut resource: Resource, variables: &mut Variables) -> Result<()> {
+        if let Err(error) = resource.complete(&mut id, variables) {
+            bail!(resource.locate(&id, &format!("{error:#}")));
+        }
+        if let Some(first) = self.resources.get(&id) {
+            bail!(resource.locate(&id, &format!("{} declares it too", first.document.position(&first.table))));
+        }
+        self.resources.insert(id, resource);
+        Ok(())
     }
 }
 
@@ -194,7 +213,7 @@ impl Resource {
             Some(Included::Keys(file)) if file.lines.nearest(key).is_some() => file.position(key),
             _ => self.document.position(&join(&self.table, key)),
         };
-        if reason.starts_with("unknown key") && self.spec[key].is_object() {
+        if reason.starts_with("unknown key") && self.spec[key].is_object() && !self.table.is_empty() {
             let table = format!("[{}.\"{}.{key}\"]", id.kind, id.name);
             return format!("{position}: {id}: {message} (a name with a dot needs quotes: {table})");
         }

@@ -10,7 +10,7 @@ use tiebeam_api::declared::{Plan, ResourceId};
 use tiebeam_api::deployment::DeploymentView;
 use tiebeam_api::operations::{GetDeployment, GetDeploymentLogs};
 
-use super::changes::{BUSY, retry};
+use super::changes::{BUSY, BUSY_OR_DOWN, retry};
 use super::files::Application;
 use crate::deploy::LINES_MAX;
 use crate::http::Node;
@@ -38,7 +38,7 @@ impl Rollouts {
     pub(super) fn wait(self, node: &Node, timeout: Option<Duration>) -> Result<()> {
         let began = tiebeam_world::now();
         for (name, before) in self.0 {
-            let view = retry(BUSY, || node.try_send(GetDeployment::new(&name)))?.deployment;
+            let view = retry(BUSY_OR_DOWN, || node.try_send(GetDeployment::new(&name)))?.deployment;
             // A version that crashes at once may be rolled back by now.
             let version = Some(newest_version(&view)).filter(|newest| before != Some(*newest)).unwrap_or(view.version);
 
@@ -101,7 +101,7 @@ fn print_last_lines(node: &Node, name: &str, version: u64) -> Result<()> {
         writeln!(
             std::io::stderr(),
             "{}",
-            printable(&format!("{name} #{} on {}: {}", line.instance, line.node, line.text))
+            printable(&format!("{name} {} on {}: {}", line.writer(), line.node, line.text))
         )?;
     }
     Ok(())

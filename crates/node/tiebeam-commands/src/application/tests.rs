@@ -94,6 +94,26 @@ fn errors_of_the_node_point_into_included_files() {
 }
 
 #[test]
+fn files_of_single_resources_are_recognised_by_their_keys() {
+    let files: [(&str, &[u8]); 6] = [
+        ("a.tiebeam.toml", b"name = 'a'\nfrom.topic = 'x'\nto.workflow = 'y'"),
+        ("b.tiebeam.toml", b"name = 'b'\nfrom.topic = 'x'\nto.rabbitmq.url = 'amqp://h'"),
+        ("c.tiebeam.json", br#"{"name": "c", "program": {"command": ["x"]}}"#),
+        ("d.tiebeam.toml", b"name = 'd'\nworkflow = 'y'\nevery = '1h'"),
+        ("e.tiebeam.toml", b"name = 'e'\ntask = 'chat'"),
+        ("tiebeam.toml", b"[topics.name]"),
+    ];
+    let application = read(&files, &[]).unwrap();
+    let ids: Vec<String> = application.resources.keys().map(ResourceId::to_string).collect();
+    assert_eq!(ids, ["bridges/b", "deployments/c", "models/e", "routes/a", "schedules/d", "topics/name"]);
+    let located = application.locate(&ResourceId::new("routes", "a"), "to.workflow: wrong");
+    assert!(located.ends_with("a.tiebeam.toml:3: routes/a: to.workflow: wrong"), "{located}");
+
+    let error = read(&[("tiebeam.toml", b"\nname = 'shop'\n[topics.a]")], &[]).err().unwrap().to_string();
+    assert!(error.contains("tiebeam.toml:2: the file has a name, but not the keys of a deployment"), "{error}");
+}
+
+#[test]
 fn keys_of_json_have_lines() {
     let lines = Lines::of("{\"a\": [{\"b\": \"\\\":[\"},\n{\"b\": 1}],\n\"c\": 2}");
     assert_eq!(["a[0].b", "a[1].b", "c.d", "e"].map(|path| lines.nearest(path)), [Some(1), Some(2), Some(3), None]);

@@ -19,7 +19,7 @@ pub(super) enum TokenCommand {
     /// Print a new token for tiebeam node start. It can't be shown again.
     #[command(after_help = "Example: tiebeam cluster token create --role edge --ttl 30d")]
     Create {
-        /// The role of the nodes that it admits: core or edge. A core also receives the key of the authority.
+        /// The role of the nodes that it admits: core, edge or confined-edge. A core also receives the key of the authority.
         #[arg(long)]
         role: JoinRole,
         /// How many nodes it admits. Required for cores. Default: any number.

@@ -137,7 +137,7 @@ mod tests {
         let name = |block: &str| super::parse(block.as_bytes(), &dir.path().join("a.toml")).unwrap().0.base.name;
         assert_eq!(
             blocks.map(name).collect::<Vec<_>>(),
-            ["resize", "web", "cart", "counter", "shop", "redis", "resizers"]
+            ["resize", "web", "cart", "counter", "shop", "redis", "packer", "resizers"]
         );
     }
 }

@@ -23,6 +23,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// The shortest time between two lines of progress, if standard error is no terminal.
 const LOG_INTERVAL: Duration = Duration::from_secs(2);
 
+/// How long the node may be away before a wait gives up.
+const SILENCE_TIMEOUT: Duration = Duration::from_secs(60);
+
 /// How long a version that had failed before the command may take to recover. Its cause may just have been mended, and
 /// nodes pause between their attempts.
 const RECOVERY_TIME: Duration = Duration::from_secs(40);
@@ -65,6 +68,29 @@ impl TimeLeft {
     }
 }
 
+/// Excuses a node that stops answering for a while, as in a restart. What the command waits for goes on meanwhile.
+#[derive(Default)]
+pub(super) struct Silence {
+    since: Option<Instant>,
+}
+
+impl Silence {
+    /// Makes a missing answer look like a busy node, for up to [`SILENCE_TIMEOUT`].
+    pub(super) fn excuse<T>(
+        &mut self,
+        answer: Result<T, (ErrorKind, anyhow::Error)>,
+    ) -> Result<T, (ErrorKind, anyhow::Error)> {
+        let Err((kind @ (ErrorKind::Unreachable | ErrorKind::NoAnswer), error)) = answer else {
+            self.since = None;
+            return answer;
+        };
+
+        let now = tiebeam_world::now();
+        let is_excused = now.since(*self.since.get_or_insert(now)) < SILENCE_TIMEOUT;
+        Err((if is_excused { ErrorKind::Unavailable } else { kind }, error))
+    }
+}
+
 impl Node {
     /// Waits until all instances of a deployment run `version`. Fails if that was rolled back or replaced.
     pub(crate) fn wait_for_version(
@@ -76,9 +102,10 @@ impl Node {
         let began = tiebeam_world::now();
         let mut had_failed = None;
         let mut time_left = TimeLeft::new(timeout, began);
+        let mut silence = Silence::default();
 
         poll(Duration::MAX, || {
-            let view = self.try_send(GetDeployment::new(name)).map(|details| details.deployment);
+            let view = silence.excuse(self.try_send(GetDeployment::new(name))).map(|details| details.deployment);
             time_left.count(tiebeam_world::now(), view.as_ref().ok());
             let flow = match view {
                 Ok(mut view) => {
@@ -300,5 +327,19 @@ mod tests {
         assert_eq!(after(Duration::ZERO).unwrap().unwrap(), "2 of a (deployment a can't be read)");
         let error = after(UNREADABLE_TIMEOUT).unwrap_err().to_string();
         assert_eq!(error, "2 of a didn't leave node 0, which stays marked as draining: deployment a can't be read");
+    }
+
+    #[test]
+    fn node_that_is_away_is_excused_but_other_errors_are_not() {
+        let refused = || Err::<(), _>((ErrorKind::Unreachable, anyhow::anyhow!("refused")));
+        let mut silence = Silence::default();
+        assert_eq!(silence.excuse(refused()).unwrap_err().0, ErrorKind::Unavailable);
+
+        silence.excuse(Ok(())).unwrap();
+        assert_eq!(silence.since, None);
+        assert_eq!(
+            silence.excuse(Err::<(), _>((ErrorKind::NotFound, anyhow::anyhow!("gone")))).unwrap_err().0,
+            ErrorKind::NotFound
+        );
     }
 }

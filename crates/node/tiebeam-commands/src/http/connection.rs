@@ -6,6 +6,7 @@ use std::sync::OnceLock;
 
 use anyhow::{Context as _, Result, anyhow};
 use tiebeam_admin_client::{BuildError, Client, NodeAddress};
+use tiebeam_api::rights::INSTANCE_TOKEN_PREFIX;
 
 use super::forward_proxy;
 
@@ -58,6 +59,12 @@ impl fmt::Debug for HttpOptions {
 }
 
 impl HttpOptions {
+    /// Returns whether the token is that of an instance of a deployment.
+    #[must_use]
+    pub fn has_instance_token(&self) -> bool {
+        self.token.as_ref().is_some_and(|token| token.starts_with(INSTANCE_TOKEN_PREFIX))
+    }
+
     /// Returns a client of the context's nodes or else of `node`, and whether it uses a proxy of the environment.
     pub(super) fn client(&self, node: NodeAddress) -> Result<(Client, bool)> {
         let nodes = CONTEXT_ADDRESSES.get().cloned().unwrap_or_else(|| vec![node]);
@@ -69,7 +76,9 @@ impl HttpOptions {
 
     /// Returns a client of exactly this address, and whether it uses a proxy of the environment.
     pub(crate) fn single_client(&self, node: NodeAddress) -> Result<(Client, bool)> {
-        let proxy = forward_proxy::of_environment(&node);
+        // Without TLS, the token of an instance is meant to stay on its machine.
+        let is_own_node = self.has_instance_token() && !node.is_https();
+        let proxy = forward_proxy::of_environment(&node).filter(|_| !is_own_node);
 
         let mut builder = Client::builder(node);
         if let Some(proxy) = &proxy {

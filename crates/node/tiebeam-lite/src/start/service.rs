@@ -60,13 +60,13 @@ pub(super) fn print_join_commands(config: &Config) -> Result<()> {
         Ok(created.context("first tokens can't be created; hint: tiebeam cluster token create")?.token)
     };
     let for_cores = create(CreateJoinToken::new(JoinRole::Core).uses(FURTHER_CORES))?;
-    let for_edges = create(CreateJoinToken::new(JoinRole::Edge))?;
+    let for_edges = create(CreateJoinToken::new(JoinRole::ConfinedEdge))?;
 
     let command = format!("sudo tiebeam node start --service --join {} --token-file -", join_address(config)?);
     Ok(writeln!(
         std::io::stdout(),
         "Within a day, run this on {FURTHER_CORES} more hosts for cores:\n  echo {for_cores} | {command}\n\
-         And this on any number of hosts for edges:\n  echo {for_edges} | {command}"
+         And this on any number of hosts for confined edges:\n  echo {for_edges} | {command}"
     )?)
 }
 

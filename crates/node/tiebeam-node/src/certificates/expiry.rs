@@ -73,6 +73,10 @@ impl Certificates {
 }
 
 impl Subsystem for Certificates {
+    fn runs_confined(&self) -> bool {
+        true
+    }
+
     fn supervise(&mut self, _: &Tree) {}
 
     fn checks(&self) -> Vec<Check> {

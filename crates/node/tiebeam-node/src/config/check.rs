@@ -189,6 +189,13 @@ impl Config {
         super::listener::ListenerSettings::read(&self.services, &self.node.dir, u64::MAX)
             .map_err(|InvalidValue { key, value, reason }| ConfigError::Value { key, value, reason })?;
 
+        let acme = super::listener::acme_settings(&self.services)
+            .map_err(|InvalidValue { key, value, reason }| ConfigError::Value { key, value, reason })?;
+        if acme.is_some() && self.role() != Role::Core {
+            let reason = "only cores order certificates; hint: set it there, and every ingress gets them";
+            return invalid_value("services.acme_directory", &self.services.acme_directory, reason);
+        }
+
         if !self.runs_instances() && (self.services.configures_instances() || !labels.is_empty()) {
             let reason = "node.labels or another key of [services] is set on a core node, so expected true";
             return invalid_value("services.on_core", "false", reason);

@@ -6,9 +6,10 @@ use std::path::Path;
 use std::str::FromStr;
 use std::time::Duration;
 
+use tiebeam_acme::AcmeSettings;
 use tiebeam_admin::Network;
 use tiebeam_agent::ServicesSection;
-use tiebeam_gateway::listener::ListenerConfig;
+use tiebeam_gateway::listener::{ListenerConfig, ListenerOptions};
 use tiebeam_subsystem::InvalidValue;
 
 /// The most certificates, and the most trusted proxies. Each handshake or connection is compared with all of them.
@@ -32,6 +33,8 @@ pub(crate) struct ListenerSettings {
     pub(crate) http: Option<SocketAddr>,
     pub(crate) https: Option<SocketAddr>,
     pub(crate) config: ListenerConfig,
+    /// They lack the access log, which is opened only at a start.
+    pub(crate) options: ListenerOptions,
 }
 
 impl ListenerSettings {
@@ -53,9 +56,37 @@ impl ListenerSettings {
             stop_timeout: duration("services.stop_timeout_ms", section.stop_timeout_ms, 100..=STOP_TIMEOUT_MS_MAX)?,
             dir: dir.to_owned(),
         };
+
+        let mut options = ListenerOptions::default();
+        options.keep_alive = duration("services.keep_alive_ms", section.keep_alive_ms, 1000..=TIMEOUT_MS_MAX)?;
+        options.redirects_to_https = section.redirect_to_https;
+        check_addresses_of_options(section)?;
+
         let listens = http.is_some() || https.is_some() || config.tcp_host.is_some();
-        Ok(listens.then_some(Self { http, https, config }))
+        Ok(listens.then_some(Self { http, https, config, options }))
     }
+}
+
+/// Returns none if the node orders no certificates.
+pub(crate) fn acme_settings(section: &ServicesSection) -> Result<Option<AcmeSettings>, InvalidValue> {
+    AcmeSettings::new(&section.acme_directory, &section.acme_email, &section.acme_ca, &section.acme_domains)
+}
+
+fn check_addresses_of_options(section: &ServicesSection) -> Result<(), InvalidValue> {
+    let has_http = !section.listen.is_empty();
+    let has_https = !section.listen_https.is_empty();
+
+    // Behind a load balancer that ends TLS, only its header tells the two schemes apart.
+    let can_redirect = has_http && (has_https || !section.trusted_proxies.is_empty());
+    if section.redirect_to_https && !can_redirect {
+        let reason = "it needs services.listen, and either services.listen_https or services.trusted_proxies";
+        return Err(InvalidValue::new("services.redirect_to_https", "true", reason));
+    }
+    if !section.access_log.as_os_str().is_empty() && !has_http && !has_https {
+        let reason = "it needs services.listen or services.listen_https";
+        return Err(InvalidValue::new("services.access_log", section.access_log.display().to_string(), reason));
+    }
+    Ok(())
 }
 
 fn optional<T: FromStr>(key: &'static str, text: &str, expected: &str) -> Result<Option<T>, InvalidValue> {
@@ -76,8 +107,8 @@ fn check_certificates(section: &ServicesSection) -> Result<(), InvalidValue> {
             "expected an address, since there are certificates",
         ));
     }
-    if !section.listen_https.is_empty() && !(1..=ENTRIES_MAX).contains(&certs) {
-        let expected = format!("expected 1 to {ENTRIES_MAX} for services.listen_https");
+    if certs > ENTRIES_MAX {
+        let expected = format!("expected at most {ENTRIES_MAX}");
         return Err(InvalidValue::new("services.https_certs", format!("{certs} entries"), expected));
     }
 
@@ -135,9 +166,13 @@ mod tests {
 
     #[test]
     fn values_that_cannot_take_effect_are_refused_with_their_key() {
+        let too_many = format!("listen_https = '127.0.0.1:443'\nhttps_certs = {:?}", ["a"; ENTRIES_MAX + 1]);
         for (text, key) in [
             ("listen_tcp = '127.0.0.1:80'", "listen_tcp"),
-            ("listen_https = '127.0.0.1:443'", "https_certs"),
+            (&too_many, "https_certs"),
+            ("listen = '127.0.0.1:80'\nredirect_to_https = true", "redirect_to_https"),
+            ("listen_tcp = '::'\naccess_log = '-'", "access_log"),
+            ("keep_alive_ms = 999", "keep_alive_ms"),
             ("listen_https = '127.0.0.1:443'\nhttps_certs = ['a']", "https_keys"),
             ("https_certs = ['a']\nhttps_keys = ['a']", "listen_https"),
             ("trusted_proxies = ['10.0.0.0/33']", "trusted_proxies"),

@@ -21,7 +21,11 @@ pub(crate) struct WholeClients {
 impl WholeClients {
     pub(super) fn new(context: &Context, durable: &DurableClients) -> Self {
         Self {
-            schedules: Schedules::new(context, durable.workflows.clone()),
+            schedules: Schedules::new(
+                context,
+                durable.workflows.clone(),
+                tiebeam_orchestrator::command_runner(context),
+            ),
             gateway: Gateway::new(context.cluster.clone(), context.system.clone(), tiebeam_orchestrator::wake(context)),
             models: Models::new(context.cluster.clone(), context.kv.clone(), durable.topics.topics().clone()),
             #[cfg(feature = "graph")]

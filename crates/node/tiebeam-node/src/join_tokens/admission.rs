@@ -4,10 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use futures::future::BoxFuture;
+use tiebeam_api::JoinRole;
 use tiebeam_kv::{Compare, Op, Revision, Txn};
-use tiebeam_net::Identity;
 use tiebeam_net::ca::Authority;
 use tiebeam_net::join::{Admission, Admissions, Denial, JoinRequest};
+use tiebeam_net::{Identity, Trust};
 use tiebeam_wire::{NodeId, Role};
 use tokio::sync::{Mutex, watch};
 
@@ -41,12 +42,14 @@ impl Admissions for TokenAdmissions {
     fn admit<'a>(&'a self, request: &'a JoinRequest<'a>) -> BoxFuture<'a, Result<Admission, Denial>> {
         Box::pin(async move {
             let assigned = self.assign_id(request).await;
-            let (node, role) = assigned.inspect_err(|error| tracing::debug!(%error, "node isn't admitted"))?;
-            tracing::debug!(%node, %role, "node is admitted by its token");
+            let (node, join_role) = assigned.inspect_err(|error| tracing::debug!(%error, "node isn't admitted"))?;
+            tracing::debug!(%node, role = %join_role, "node is admitted by its token");
+            let role = node_role(join_role);
+            let trust = if join_role == JoinRole::ConfinedEdge { Trust::Confined } else { Trust::Full };
 
             let cluster = self.authority.cluster().to_owned();
             let identity = Identity { node, name: format!("{role}-{}", node.0), role, cluster };
-            Ok(Admission::new(identity, self.settings()))
+            Ok(Admission::new(identity, self.settings()).with_trust(trust))
         })
     }
 }
@@ -56,7 +59,7 @@ impl TokenAdmissions {
         Self { tokens, authority, config, turn: Mutex::new(()) }
     }
 
-    async fn assign_id(&self, request: &JoinRequest<'_>) -> Result<(NodeId, Role), JoinTokenError> {
+    async fn assign_id(&self, request: &JoinRequest<'_>) -> Result<(NodeId, JoinRole), JoinTokenError> {
         // Before the turn, so that callers without a token don't delay the others.
         self.authenticate(request).await?;
         let fingerprint = request.key_fingerprint().ok_or(JoinTokenError::SigningRequest)?;
@@ -65,7 +68,7 @@ impl TokenAdmissions {
         // Each repetition means that another core has made progress, and the join server limits the time.
         loop {
             let (record, revision) = self.authenticate(request).await?;
-            let role = node_role(record.role);
+            let role = record.role;
             let node = match record.decide(&fingerprint, self.tokens.now_ms()) {
                 Decision::Expired => return Err(JoinTokenError::Expired),
                 Decision::UsedUp => return Err(JoinTokenError::UsedUp),

@@ -55,6 +55,7 @@ impl Serving {
         #[cfg(feature = "node")]
         if let Some(agent) = &foundation.backend.subsystems().whole.agent {
             agent.set_url(&url);
+            agent.set_api_address(http_address);
         }
 
         Ok(Self { http_address, url, https: machine.https, claim: Some(machine.claim) })

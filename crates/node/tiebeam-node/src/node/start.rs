@@ -14,7 +14,7 @@ use tiebeam_actor::System;
 use tiebeam_admin::Bound;
 use tiebeam_cluster::Cluster;
 use tiebeam_log::{Groups, Starts};
-use tiebeam_net::Credentials;
+use tiebeam_net::{Credentials, Trust};
 use tiebeam_storage::disk::{Disk, GuardedDisk, WatchedDisk};
 use tiebeam_storage::{SnapshotStore, Wal};
 use tiebeam_subsystem::{Context, Replicas, Tree};
@@ -79,6 +79,9 @@ pub(super) async fn on_machine(
     tracing::debug!(node = %config.id(), "start: loading the certificates");
     let credentials = certificates::credentials(&config)?;
     let credentials = issuer::renew_if_expired(&config, credentials)?;
+    if tiebeam_net::trust_of(&credentials) != Trust::Full {
+        crate::confined::check_config(&config)?;
+    }
     let https = Https::load(&config)?;
     program_metrics::collect_from_now_on();
 

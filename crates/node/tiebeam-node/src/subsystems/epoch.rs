@@ -122,6 +122,10 @@ impl EpochFollower {
 }
 
 impl Subsystem for EpochFollower {
+    fn runs_confined(&self) -> bool {
+        true
+    }
+
     fn supervise(&mut self, tree: &Tree) {
         let follower = self.clone();
         tree.branch(Branch::Foundation).child(task("epoch", move || follower.clone().run()));

@@ -163,6 +163,10 @@ impl ExclusionWatch {
 }
 
 impl Subsystem for ExclusionWatch {
+    fn runs_confined(&self) -> bool {
+        true
+    }
+
     fn supervise(&mut self, tree: &Tree) {
         let watch = self.clone();
         tree.branch(Branch::Foundation).child(task("exclusion", move || watch.clone().run()));

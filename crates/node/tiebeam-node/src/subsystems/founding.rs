@@ -240,6 +240,10 @@ impl Founding {
 }
 
 impl Subsystem for Founding {
+    fn runs_confined(&self) -> bool {
+        true
+    }
+
     fn open(&self) -> BoxFuture<'_, Result<(), ReplicaError>> {
         async move {
             if let Some(founder) = &self.founder {

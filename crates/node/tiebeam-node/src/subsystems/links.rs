@@ -43,6 +43,10 @@ impl Links {
 }
 
 impl Subsystem for Links {
+    fn runs_confined(&self) -> bool {
+        true
+    }
+
     fn supervise(&mut self, _: &Tree) {}
 
     fn checks(&self) -> Vec<Check> {

@@ -11,15 +11,19 @@ use serde::Serialize;
 use tiebeam_admin::{Call, Operations, Problem, StreamItem};
 use tiebeam_api::operations::{FollowLogs, ListLogFilters, ListLogs};
 use tiebeam_api::{LOG_FILTER_SETTING, LogFilters, LogPage};
+use tiebeam_cluster::ConfinedEdges as _;
 use tiebeam_cluster::{Cluster, Service};
-use tiebeam_kv::settings::{LiveSettings, SettingsError};
-use tiebeam_subsystem::{Branch, Context, Subsystem, Tree, gather, try_task};
+use tiebeam_kv::settings::{LiveSettings, Settings, SettingsError};
+use tiebeam_subsystem::{Branch, Context, Subsystem, Tree, gather, task, try_task};
 
 use self::reader::{LogReader, LogRequest};
 use crate::telemetry::{self, SelectedLines, filter};
 
 /// How often a stream asks the nodes for new lines.
 const FOLLOW_INTERVAL: Duration = Duration::from_secs(1);
+
+/// How often a confined edge reads the log filter.
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The subsystem of logs.
 pub(crate) struct Logs(Context);
@@ -51,7 +55,18 @@ impl Logs {
 }
 
 impl Subsystem for Logs {
+    fn runs_confined(&self) -> bool {
+        true
+    }
+
     fn supervise(&mut self, tree: &Tree) {
+        let Context { cluster, kv, name, .. } = &self.0;
+        if cluster.is_confined(cluster.node()) {
+            let settings = Settings::new(kv.clone(), &**name);
+            tree.branch(Branch::Foundation).child(task("log-filter", move || poll_setting(settings.clone())));
+            return;
+        }
+
         let settings = self.0.settings.clone();
         tree.branch(Branch::Foundation).child(try_task("log-filter", move || follow_setting(settings.clone())));
     }
@@ -70,12 +85,32 @@ impl Subsystem for Logs {
 async fn follow_setting(settings: LiveSettings) -> Result<(), SettingsError> {
     let mut setting = settings.watch(LOG_FILTER_SETTING, String::new())?;
     loop {
-        match filter::set(&setting.next().await) {
-            Ok(true) => tracing::info!(filter = filter::current().ok(), "log filter changed"),
-            Ok(false) => {}
-            Err(error) => {
-                tracing::warn!(reason = error.to_string(), "setting {LOG_FILTER_SETTING} has no effect on this node");
+        apply_filter(&setting.next().await);
+    }
+}
+
+/// Follows the setting on a confined edge, which may read this one but watch none. Never returns.
+async fn poll_setting(settings: Settings) {
+    let mut applied = String::new();
+    loop {
+        match settings.get::<String>(LOG_FILTER_SETTING).await.map(Option::unwrap_or_default) {
+            Ok(directives) if directives == applied => {}
+            Ok(directives) => {
+                apply_filter(&directives);
+                applied = directives;
             }
+            Err(error) => tracing::debug!(%error, "log filter can't be read"),
+        }
+        tiebeam_world::tick(POLL_INTERVAL).await;
+    }
+}
+
+fn apply_filter(directives: &str) {
+    match filter::set(directives) {
+        Ok(true) => tracing::info!(filter = filter::current().ok(), "log filter changed"),
+        Ok(false) => {}
+        Err(error) => {
+            tracing::warn!(reason = error.to_string(), "setting {LOG_FILTER_SETTING} has no effect on this node");
         }
     }
 }

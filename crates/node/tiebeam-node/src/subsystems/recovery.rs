@@ -84,6 +84,10 @@ impl Recovery {
 }
 
 impl Subsystem for Recovery {
+    fn runs_confined(&self) -> bool {
+        true
+    }
+
     fn supervise(&mut self, tree: &Tree) {
         let Some(replicas) = self.replicas.clone() else { return };
         let recovery = self.clone();

@@ -9,6 +9,7 @@ use std::time::Duration;
 use futures::future::join;
 use serde_json::Value;
 use tiebeam_api::SECRETS_PREFIX;
+use tiebeam_cluster::ConfinedEdges as _;
 use tiebeam_storage::disk::Disk;
 use tiebeam_subsystem::{Branch, Context, Tree, task};
 use tiebeam_wire::ClusterVersion;
@@ -54,8 +55,11 @@ impl SettingsCopy {
         }
 
         let copy = Self { context: context.clone(), file: Arc::new(Mutex::new(file)) };
-        let child = copy.clone();
-        tree.branch(Branch::Storage).child(task("settings", move || child.clone().run()));
+        // A confined edge may read no settings but the secrets of its instances.
+        if !context.cluster.is_confined(context.cluster.node()) {
+            let child = copy.clone();
+            tree.branch(Branch::Storage).child(task("settings", move || child.clone().run()));
+        }
         copy
     }
 

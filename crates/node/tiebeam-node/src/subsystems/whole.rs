@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use tiebeam_acme::Acme;
 use tiebeam_agent::{Agent, Clients, NodeDescription};
 use tiebeam_backup::Backups;
 use tiebeam_bindings::BindingHost;
@@ -27,6 +28,7 @@ use super::kafka::Kafka;
 use super::listener::Listener;
 use super::setup::Setup;
 use crate::config::Config;
+use crate::config::listener::acme_settings;
 use crate::error::StartError;
 use crate::handle::Handle;
 
@@ -60,6 +62,10 @@ pub(super) fn add_before_apps(
     all.push(Box::new(models(config, handle)));
     all.push(Box::new(bindings));
     all.push(Box::new(GatewayRoutes(handle.deployments().clone())));
+
+    let acme =
+        acme_settings(&config.services).and_then(|acme| Acme::new(&handle.context, setup.replicas.clone(), acme));
+    all.push(Box::new(acme.map_err(StartError::ServiceListener)?));
     Ok(())
 }
 

@@ -1,14 +1,23 @@
 """Answers with its deployment, the path and the headers. The answer to /held ends once the file `release` exists."""
 
+import http.client
 import json
 import os
 import time
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
+# The default of 100 is below the limit of the ingress.
+vars(http.client)["_MAXHEADERS"] = 2000
+
 
 class Handler(BaseHTTPRequestHandler):
     def do_GET(self) -> None:
+        if self.path == "/late":
+            time.sleep(5)
+        if self.path == "/never":
+            print("never answers", flush=True)
+            time.sleep(3600)
         if "Upgrade" in self.headers:
             self.wfile.write(b"HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n")
         else:

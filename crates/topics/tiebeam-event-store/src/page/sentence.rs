@@ -48,6 +48,8 @@ const TEMPLATES: &[(&str, &str)] = &[
     ("deployment.released", "{by} released instances of deployment {deployment}"),
     ("deployment.deleted", "{by} deleted deployment {deployment}"),
     ("deployment.update-failed", "Version {version} of deployment {deployment} failed[: {reason}]"),
+    ("deployment.run-requested", "{by} asked for {run} in deployment {deployment}"),
+    ("deployment.run-failed", "Run{s} {runs} of deployment {deployment} failed[: {reason}]"),
     ("deployment.running", "Deployment{s} {deployments} became healthy"),
     ("deployment.degraded", "Deployment{s} {deployments} became degraded"),
     ("deployment.assigned", "Deployment {deployment} got instance{s} {instances}[: {cause}]"),

@@ -16,7 +16,7 @@ use crate::elements::{dead_letters, topic_link};
 
 pub(super) fn list_page() -> Page {
     Page::new("queues", Access::VIEWER, |context, at| list(context, at).boxed())
-        .in_navigation(Group::Data, "Queues", Some('q'))
+        .in_navigation(Group::Messaging, "Queues", Some('q'))
         .in_application(|context| components(context).boxed())
 }
 

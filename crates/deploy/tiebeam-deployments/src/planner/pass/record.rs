@@ -61,6 +61,7 @@ impl Pass<'_> {
             self.tracked.recovered_at = Some(self.now);
         }
 
+        self.follow_runs(&mut next);
         self.scale(&mut next);
         self.propose(next);
     }
@@ -87,17 +88,21 @@ impl Pass<'_> {
         }
     }
 
-    /// Changes only the count, so that a call wakes a deployment while the planner waits for reports.
+    /// Changes only the count and the runs while the planner waits for reports, so that a call wakes a deployment, and
+    /// a run whose node is gone ends.
     pub(super) fn change_count(&mut self) {
         let mut next = self.record().clone();
+        self.follow_runs(&mut next);
         self.scale(&mut next);
         self.propose(next);
     }
 
-    /// Removes the record of a deleted deployment once no node reports an instance of it.
+    /// Removes the record of a deleted deployment once no node reports an instance or a command of it.
     pub(super) fn finish_deletion(&mut self) {
         let name = self.record().name.clone();
-        if !self.hosts.is_warming_up(self.now) && self.hosts.stopping(&name).next().is_none() && self.may_propose() {
+        self.tracked.instances.commands.retain(|_| false, self.changes);
+        let has_stopped = self.hosts.stopping(&name).next().is_none() && self.hosts.commands(&name).next().is_none();
+        if !self.hosts.is_warming_up(self.now) && has_stopped && self.may_propose() {
             self.changes.push(Change::Remove { revision: self.tracked.revision, name });
         }
     }
@@ -139,7 +144,7 @@ impl Pass<'_> {
     }
 
     /// Returns whether a node that is expected back could take the target. An outage says nothing about a version.
-    fn waits_for_lost_node(&self) -> bool {
+    pub(super) fn waits_for_lost_node(&self) -> bool {
         let need = Resources::of(&self.record().target.spec);
         let suitability = self.placement(Which::Target).suitability;
         let mut lost = self.hosts.iter().enumerate().filter(|(_, host)| host.presence == Presence::Lost);

@@ -7,10 +7,19 @@ use crate::planner::allocation::Health;
 
 impl Pass<'_> {
     pub(super) fn place_if_missing(&mut self, number: u32) {
-        if self.tracked.instances.of(number).is_empty() {
+        if !self.tracked.instances.of(number).is_empty() {
+            return;
+        }
+
+        if !self.record().awaits_pre_deploy() {
             match self.choose(Which::Target, number) {
                 Ok(host) => self.assign(number, Which::Target, host, Cause::Missing),
                 Err(reason) => self.note_refusal(number, reason),
+            }
+        } else if self.record().fallback().is_some() {
+            match self.choose(Which::Fallback, number) {
+                Ok(host) => self.assign(number, Which::Fallback, host, Cause::Missing),
+                Err(reason) => self.note_unplaced(reason),
             }
         }
     }
@@ -66,6 +75,8 @@ impl Pass<'_> {
     /// Moves an instance to another node. The count must not depend on a version that has never been healthy.
     fn relocate(&mut self, number: u32, cause: Cause) {
         let versions: &[Which] = match (self.record().fallback(), self.is_proven) {
+            (None, _) if self.record().awaits_pre_deploy() => return,
+            (Some(_), _) if self.record().awaits_pre_deploy() => &[Which::Fallback],
             (None, _) => &[Which::Target],
             (Some(_), true) => &[Which::Target, Which::Fallback],
             (Some(_), false) => &[Which::Fallback, Which::Target],
@@ -85,7 +96,7 @@ impl Pass<'_> {
 
     /// Replaces an instance with one of the target. It stays on its node if it can, which keeps the spread.
     fn replace_version(&mut self, number: u32, cause: Cause) {
-        if self.try_upgrade(number) {
+        if self.record().awaits_pre_deploy() || self.try_upgrade(number) {
             return;
         }
         if self.record().target.spec.has_state() {

@@ -10,6 +10,7 @@ use tiebeam_deployments::{
 };
 use tiebeam_wire::{Incarnation, Instant, NodeId};
 
+use super::commands::Commands;
 use super::processes::{LEASE, Processes};
 use super::store::{NOTICED_WITHIN, Store};
 
@@ -30,6 +31,7 @@ pub(crate) struct Agent {
     /// The deployment whose instances crash here.
     pub(crate) breaks: Option<String>,
     pub(crate) may_have_drained: bool,
+    pub(crate) commands: Commands,
     link: Link,
     /// When its link last changed.
     linked_at: Option<Instant>,
@@ -60,6 +62,7 @@ impl Agent {
             allowed: Allowed { programs: vec!["python3 /opt/*".to_owned()], ..Allowed::default() },
             tables: NodeProfile::known_tables(),
             can_prefetch: true,
+            can_run_commands: true,
             ..NodeProfile::default()
         };
         let (usage, overload, breaks, may_have_drained, linked_at, incarnation, instances, seen, next_report) =
@@ -73,6 +76,7 @@ impl Agent {
             overload,
             breaks,
             may_have_drained,
+            commands: Commands::default(),
             link,
             linked_at,
             incarnation,
@@ -102,6 +106,7 @@ impl Agent {
             _ if link == self.link || (self.link, link) == (Link::Crashed, Link::SplitOff) => return,
             Link::Crashed => {
                 self.instances.drain(..).for_each(|instance| processes.kill(&instance.assignment, LEASE, now));
+                self.commands.crash();
                 self.incarnation += 1;
                 self.seen = None;
             }
@@ -171,7 +176,9 @@ impl Agent {
 
     fn follow(&mut self, store: &Store, processes: &mut Processes, random: &mut fastrand::Rng, now: Instant) {
         self.prefetches = store.of(self.id).filter(|assignment| assignment.is_prefetch()).cloned().collect();
-        let assigned: Vec<_> = store.of(self.id).filter(|assignment| !assignment.is_waiting).collect();
+        let started = store.of(self.id).filter(|assignment| !assignment.is_waiting);
+        let (commands, assigned): (Vec<_>, Vec<_>) = started.partition(|assignment| assignment.run().is_some());
+        self.commands.follow(&commands, Incarnation(self.incarnation), now);
         for instance in self.instances.iter_mut().filter(|instance| instance.state != InstanceState::Stopping) {
             if assigned.iter().all(|assignment| assignment.id != instance.assignment.id) {
                 processes.note_stopping(&instance.assignment);
@@ -226,8 +233,10 @@ impl Agent {
             usage: self.usage,
             overload: self.overload.clone(),
             is_draining: false,
+            tokens: Vec::new(),
             instances: self.instances.iter().map(describe).collect(),
             prefetches: self.prefetches.iter().map(fetched).collect(),
+            commands: self.commands.reports(now),
         }
     }
 }

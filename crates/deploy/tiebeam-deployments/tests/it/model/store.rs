@@ -100,6 +100,9 @@ impl Store {
                 self.revision += 1;
             }
             Change::Update { .. } | Change::Remove { .. } => {}
+            Change::Assign(assignment) if assignment.run().is_some() => {
+                self.node(assignment.node, now).insert(assignment.id, assignment);
+            }
             Change::Assign(assignment) => {
                 self.node(assignment.node, now).insert(assignment.id, assignment.clone());
                 if !assignment.is_waiting {
@@ -115,7 +118,9 @@ impl Store {
             Change::Unassign(assignment) => {
                 let stored = self.node(assignment.node, now).remove(&assignment.id);
                 assert_eq!(stored.as_ref(), Some(&assignment), "the planner deletes what isn't stored");
-                self.check_stop(&assignment, &agents[assignment.node.0 as usize], processes, now);
+                if assignment.run().is_none() {
+                    self.check_stop(&assignment, &agents[assignment.node.0 as usize], processes, now);
+                }
             }
         }
     }
@@ -131,6 +136,8 @@ impl Store {
     fn check_start(&self, assignment: &Assignment, agent: &Agent) {
         let reserved: Resources = self.of(agent.id).filter(|it| !it.is_waiting).map(|it| it.resources).sum();
         assert!(reserved.fits(agent.profile.capacity), "{assignment:?} exceeds the capacity: {reserved:?}");
+        let awaiting = self.deployments.get(&assignment.deployment).map(|it| &it.record.awaiting_pre_deploy);
+        assert!(awaiting.is_none_or(|it| !it.contains(&assignment.version)), "{assignment:?} starts too early");
         let spec = self.spec(&assignment.deployment, assignment.version);
         assert!(agent.suits(spec) && assignment.resources == Resources::of(spec), "{assignment:?} breaks a constraint");
     }

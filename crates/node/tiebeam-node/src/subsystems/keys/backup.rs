@@ -16,13 +16,14 @@ use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt, TryStreamExt, stream};
 use tiebeam_api::binding::BINDINGS_PREFIX;
 use tiebeam_api::bridge::{BRIDGES_PREFIX, DECLARED_PREFIX, STATE_PREFIX};
+use tiebeam_api::certificate::{CERTIFICATES_PREFIX, CHALLENGES_PREFIX};
 use tiebeam_api::declared;
 use tiebeam_api::model::MODELS_PREFIX;
 use tiebeam_api::rights::RIGHTS_PREFIX;
 use tiebeam_api::route::ROUTES_PREFIX;
 use tiebeam_api::{RESERVED_PREFIXES, SCHEMAS_PREFIX};
 use tiebeam_kv::{EpochCause, Keys, Kv, KvError, OPS_MAX, Op, Page, REVISION_GAP, Txn};
-use tiebeam_rights::ACTOR_TOKEN_KEY;
+use tiebeam_rights::{ACTOR_TOKEN_KEY, INSTANCE_GRANTS_PREFIX};
 use tiebeam_subsystem::backup::{BackupError, BackupReader, BackupSource, BackupWriter, Restore};
 use tiebeam_wire::checksum::crc32c;
 use tiebeam_wire::codec;
@@ -97,9 +98,10 @@ impl<'a> Pieces<'a> {
 fn is_saved(key: &str) -> bool {
     match RESERVED_PREFIXES.iter().find(|prefix| key.starts_with(**prefix)).copied() {
         // A copy of a cluster must not accept the tokens of the original.
-        Some(_) if key == ACTOR_TOKEN_KEY => false,
+        Some(_) if key == ACTOR_TOKEN_KEY || key.starts_with(INSTANCE_GRANTS_PREFIX) => false,
         // A restored bridge is paused, so that a copy of a cluster takes no messages from the queues of the original.
         Some(BRIDGES_PREFIX) => key.starts_with(DECLARED_PREFIX),
+        Some(CERTIFICATES_PREFIX) => !key.starts_with(CHALLENGES_PREFIX),
         Some(_) if key.starts_with(declared::PREFIX) => !key.starts_with(declared::CREATIONS_PREFIX),
         Some(ROUTES_PREFIX | BINDINGS_PREFIX | RIGHTS_PREFIX | STATE_PREFIX | SCHEMAS_PREFIX | MODELS_PREFIX) => true,
         _ => !crate::own_keys::contains(key) || key.starts_with(tiebeam_kafka::GROUP_SETTINGS_PREFIX),
@@ -355,6 +357,11 @@ mod tests {
     fn rights_and_the_settings_of_groups_are_saved_but_not_their_members() {
         let keys = ["tiebeam/rights/users/ada", "tiebeam/kafka/groups/settings/g", "tiebeam/kafka/groups/g"];
         assert_eq!(keys.map(is_saved), [true, true, false]);
+    }
+
+    #[test]
+    fn tokens_of_instances_are_not_saved() {
+        assert!(!is_saved("tiebeam/rights/instances/17-4"));
     }
 
     #[test]

@@ -78,7 +78,7 @@ impl Certificates {
         let unlisted = by_file.iter().filter(|(cert, _)| !section.https_certs.contains(cert));
         all.extend(unlisted.map(|(_, certificate)| certificate.clone()));
 
-        if !all.is_empty() && all != in_use {
+        if all != in_use {
             self.tls.set_all(all);
             tracing::info!("new certificates for services are in use");
         }

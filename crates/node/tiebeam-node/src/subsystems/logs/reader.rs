@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use tiebeam_admin::Problem;
 use tiebeam_api::LogPage;
 use tiebeam_api::operations::ListLogs;
+use tiebeam_cluster::ConfinedEdges as _;
 use tiebeam_cluster::{Cluster, Member, Service};
 use tiebeam_subsystem::gather;
 use tiebeam_wire::{Incarnation, NodeId};
@@ -76,7 +77,11 @@ impl LogReader {
         let mut page = LogPage::default();
         while let Some(answer) = answers.next().await {
             match answer {
-                Ok((member, SelectedLines { lines, omitted, next })) => {
+                Ok((member, SelectedLines { mut lines, omitted, next })) => {
+                    if self.cluster.is_confined(member.node) {
+                        // It could log in the name of a core.
+                        lines.iter_mut().for_each(|line| line.node = Some(member.name.clone()));
+                    }
                     self.positions.insert(member.node, (member.incarnation, next));
                     page.lines.extend(lines);
                     // These times have a fixed width, so their order is that of their texts.

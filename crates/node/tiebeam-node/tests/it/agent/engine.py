@@ -1,7 +1,8 @@
 """Imitates a Docker Engine at the socket `engine.sock` beside it, until its standard input ends.
 
 Each container is a JSON file in the directory `containers`. While the file `keep` exists, none is removed.
-A container prints its variables. One with the variable `SLOW` never passes the health check of its image.
+A container prints its variables. One whose command is `exit CODE` ends at once, and is noted in the file `exits`.
+One with the variable `SLOW` never passes the health check of its image.
 While the file `slow` exists, a list of networks waits a moment for one to be created, and `listing` shows that.
 An image with the tag `remote` must be pulled. Each pull waits for the file `registry` with its answer.
 """
@@ -82,6 +83,10 @@ def respond(method: str, path: list[str], query: dict[str, list[str]], body: byt
             container |= {"State": {"Running": True}, "NetworkSettings": {"Ports": ports}, "Nonce": time.time_ns()}
             if "SLOW=" in config["Env"]:
                 container["State"]["Health"] = {"Status": "starting"}
+            if config.get("Cmd", [""])[0] == "exit":
+                container["State"] = {"Running": False, "ExitCode": int(config["Cmd"][1])}
+                with (HERE / "exits").open("a") as exits:
+                    print(json.dumps(config), file=exits)
             (HERE / name).write_text(json.dumps(container))
             (HERE / name).rename(CONTAINERS / name)
             return 201, {"Id": name, "Warnings": []}

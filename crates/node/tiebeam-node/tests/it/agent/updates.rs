@@ -62,3 +62,32 @@ async fn container_with_a_volume_runs_until_the_image_of_its_successor_is_there(
     drop(engine.stdin.take());
     engine.wait().unwrap();
 }
+
+#[cfg(feature = "docker")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn pre_deploy_runs_in_a_container_that_takes_no_calls_and_its_exit_code_decides() {
+    let cluster = AgentCluster::start(1).await;
+    let mut engine = cluster.start_engine();
+    let web = |code: &str| {
+        let container = json!({ "image": "shop/web:1", "port": 8080, "networks": ["back"], "user": "shop" });
+        json!({ "program": null, "health": {}, "container": container, "pre_deploy": { "command": ["exit", code] } })
+    };
+
+    cluster.apply(web("0")).await;
+    assert_eq!(cluster.call().await, "from the container");
+    until("it runs", async || answer_has(&cluster, STATUS, r#""waiting_for":"""#).await).await;
+    cluster.apply(web("3")).await;
+    until("it is rolled back", async || answer_has(&cluster, STATUS, r#""rolled_back":{"version":2"#).await).await;
+    assert!(answer_has(&cluster, &format!("{STATUS}/runs/pre-deploy.2"), r#""exit_status":3"#).await);
+    assert!(cluster.has_logged(&cluster.edges[0], "TIEBEAM_RUN=pre-deploy.2").await);
+
+    let exits = std::fs::read_to_string(cluster.dir().join("exits")).unwrap();
+    assert_eq!(exits.lines().count(), 2);
+    let config: serde_json::Value = serde_json::from_str(exits.lines().next().unwrap()).unwrap();
+    assert_eq!((&config["User"], &config["Healthcheck"]["Test"]), (&json!("shop"), &json!(["NONE"])));
+    assert!(config["ExposedPorts"].is_null());
+    assert_eq!(config["NetworkingConfig"]["EndpointsConfig"]["back"]["Aliases"], json!([]));
+    cluster.stop().await;
+    drop(engine.stdin.take());
+    engine.wait().unwrap();
+}

@@ -1,11 +1,12 @@
-//! Shows the result of a query as a chart and as a table.
+//! Shows the result of a query of metrics as a chart and as a table.
 
 use std::time::Duration;
 
 use maud::{Markup, html};
 use tiebeam_api::{MetricFunction, MetricKind, MetricResult, MetricSeries, MetricView};
-use tiebeam_dashboard::chart::{Axes, Line, render};
-use tiebeam_dashboard::elements::{Tone, grouped, size, unknown};
+
+use crate::chart::{Axes, Line, render};
+use crate::elements::{Tone, grouped, size, unknown};
 
 /// The colours of the lines. A chart shows as many series, those with the highest values.
 const TONES: [Tone; 5] = [Tone::Busy, Tone::Good, Tone::Warning, Tone::Neutral, Tone::Bad];
@@ -13,19 +14,30 @@ const TONES: [Tone; 5] = [Tone::Busy, Tone::Good, Tone::Warning, Tone::Neutral, 
 /// The most series in the table.
 const ROWS_MAX: usize = 100;
 
-pub(super) fn draw(title: &str, function: MetricFunction, range: Duration, result: &MetricResult) -> Markup {
-    let newest = result.times_ms.last().copied().unwrap_or_default();
-    let ages = result.times_ms.iter().map(|at_ms| Duration::from_millis(newest.abs_diff(*at_ms)));
-    let line = |(series, tone): (&MetricSeries, Tone)| {
-        let points = ages.clone().zip(&series.values).filter_map(|(age, value)| Some((age, (*value)?)));
-        Line::through(name(series), tone, points.collect())
-    };
+/// Draws the series with the highest values.
+pub fn draw(title: &str, function: MetricFunction, range: Duration, result: &MetricResult) -> Markup {
+    let line = |(series, tone): (&MetricSeries, Tone)| Line::through(name(series), tone, points(result, series));
     let lines: Vec<_> = highest_first(result).into_iter().zip(TONES).map(line).collect();
-    let step = ages.clone().rev().nth(1).unwrap_or_default();
-    render(title, &lines, &Axes::new(range, step, unit(&result.metric, function)))
+    render(title, &lines, &axes(function, range, result))
 }
 
-pub(super) fn table(function: MetricFunction, result: &MetricResult) -> Markup {
+/// Returns the values of a series with their ages.
+pub(crate) fn points(result: &MetricResult, series: &MetricSeries) -> Vec<(Duration, f64)> {
+    ages(result).zip(&series.values).filter_map(|(age, value)| Some((age, (*value)?))).collect()
+}
+
+pub(crate) fn axes(function: MetricFunction, range: Duration, result: &MetricResult) -> Axes {
+    let step = ages(result).rev().nth(1).unwrap_or_default();
+    Axes::new(range, step, unit(&result.metric, function))
+}
+
+fn ages(result: &MetricResult) -> impl DoubleEndedIterator<Item = Duration> {
+    let newest = result.times_ms.last().copied().unwrap_or_default();
+    result.times_ms.iter().map(move |at_ms| Duration::from_millis(newest.abs_diff(*at_ms)))
+}
+
+/// Lists the series with their present, lowest and highest values.
+pub fn table(function: MetricFunction, result: &MetricResult) -> Markup {
     let format = unit(&result.metric, function);
     let cell =
         |value: Option<f64>| html! { td.n { @if let Some(value) = value { (format(value)) } @else { (unknown()) } } };
