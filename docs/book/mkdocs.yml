@@ -43,6 +43,7 @@ nav:
       - In any language:
           - guides/applications.md
           - guides/services.md
+          - guides/site.md
           - guides/models.md
           - guides/keys.md
           - guides/topics.md
@@ -84,6 +85,7 @@ nav:
           - operations/checklist.md
       - Secure:
           - SECURITY.md
+          - operations/confined-edges.md
           - operations/certificates.md
           - operations/rights.md
           - operations/https.md
@@ -180,3 +182,4 @@ nav:
           - adr/0055-tunnels-share-one-lane.md
           - adr/0056-items-keep-their-identity.md
           - adr/0057-the-node-runs-the-engines-for-other-languages.md
+          - adr/0058-cores-check-each-request-of-a-confined-edge.md
