@@ -13,6 +13,8 @@ mod deprecated;
 mod error_text;
 mod locks;
 mod mutation;
+#[doc(hidden)]
+pub mod shards;
 pub mod spans;
 #[cfg(feature = "testkit")]
 #[doc(hidden)]
@@ -31,7 +33,7 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use tiebeam_wire::Instant;
-use tokio::runtime::RuntimeMetrics;
+use tokio::runtime::{Handle, RuntimeMetrics};
 use tokio::task::{AbortHandle, JoinHandle};
 
 pub use self::budget::{TurnBudget, consume_budget, consume_budget_on_error, poll_budget};
@@ -215,15 +217,18 @@ impl Drop for TaskGuard {
 /// Spawns `future` as a task of the current runtime. `name` is static and dotted, as in `net.accept`.
 ///
 /// A panic in the task is logged with this name, because it would otherwise go unnoticed if nobody awaits the handle.
-#[expect(clippy::disallowed_methods, reason = "the one place that spawns")]
 pub fn spawn<F>(name: &'static str, future: F) -> Task<F::Output>
 where
     F: Future + Send + 'static,
     F::Output: Send + 'static,
 {
-    // Boxed, so that the code for tasks is compiled once for each type of result, not for each future. An `async fn`
-    // that took the future by value would also need its size twice.
-    Task { handle: tokio::spawn(log_panic(name, Box::pin(future))) }
+    spawn_on(&shards::main_runtime(), name, Box::pin(future))
+}
+
+/// Takes a box, so that the code for tasks is compiled once for each type of result, not for each future. An `async fn`
+/// that took the future by value would also need its size twice.
+fn spawn_on<T: Send + 'static>(runtime: &Handle, name: &'static str, future: BoxFuture<'static, T>) -> Task<T> {
+    Task { handle: runtime.spawn(log_panic(name, future)) }
 }
 
 async fn log_panic<T>(task: &'static str, future: BoxFuture<'static, T>) -> T {
@@ -282,7 +287,7 @@ async fn blocking_boxed<T: Send + 'static>(work: Box<dyn FnOnce() -> T + Send>) 
         }
         return done.map_err(|panic| TaskError::Panicked(panic_message(&*panic)));
     }
-    Task { handle: tokio::task::spawn_blocking(work) }.await
+    Task { handle: shards::main_runtime().spawn_blocking(work) }.await
 }
 
 /// As [`blocking`], for work on files.
