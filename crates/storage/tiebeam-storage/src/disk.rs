@@ -132,6 +132,17 @@ pub trait DiskFile: Debug + Send + Sync + 'static {
     /// Returns the error of the operating system. Any part of `bytes` may have been written.
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<()>;
 
+    /// As [`DiskFile::write_at`], for bytes in several `parts`. Default: copies them into one.
+    ///
+    /// # Errors
+    /// Fails as [`DiskFile::write_at`] does.
+    fn write_parts_at(&self, parts: &[&[u8]], offset: u64) -> io::Result<()> {
+        match parts {
+            [whole] => self.write_at(whole, offset),
+            _ => self.write_at(&parts.concat(), offset),
+        }
+    }
+
     /// Fills `buffer` with the bytes at `offset`.
     ///
     /// # Errors

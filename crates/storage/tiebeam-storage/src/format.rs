@@ -1,5 +1,6 @@
 //! The format of a segment: one header, followed by records. All integers are little-endian. See `wal.md`.
 
+use bytes::Bytes;
 use tiebeam_wire::{GroupId, checksum};
 
 /// The first bytes of a segment. The line ends and the control character reveal a transfer that converted the file as
@@ -166,46 +167,120 @@ pub(crate) struct BatchBuilder {
     seq: u64,
     base: u64,
     batch: u64,
-    bytes: Vec<u8>,
-    /// The start of the last record in `bytes`. Its checksum is computed once it is known whether the record ends the
-    /// batch.
-    open: Option<usize>,
+    records: Batch,
+    /// The last record. Its checksum is computed once it is known whether the record ends the batch.
+    open: Option<OpenRecord>,
+}
+
+#[derive(Debug)]
+struct OpenRecord {
+    /// Its start in [`Batch::buffer`], and in the segment.
+    start: usize,
+    offset: u64,
+    /// The checksum and the size of its shared end, if it has one.
+    shared: Option<(u32, usize)>,
+}
+
+/// The bytes of a batch. Large payloads stay in the memory of their entries.
+#[derive(Debug)]
+pub(crate) struct Batch {
+    pub(crate) buffer: Vec<u8>,
+    /// Each of these belongs before the byte of `buffer` at its index.
+    shared: Vec<(usize, Bytes)>,
+    shared_bytes: u64,
+}
+
+impl Batch {
+    pub(crate) const fn len(&self) -> u64 {
+        self.buffer.len() as u64 + self.shared_bytes
+    }
+
+    /// Returns its bytes in their order.
+    pub(crate) fn parts(&self) -> Vec<&[u8]> {
+        let mut parts = Vec::with_capacity(2 * self.shared.len() + 1);
+        let mut from = 0;
+        for (at, shared) in &self.shared {
+            parts.extend([&self.buffer[from..*at], shared]);
+            from = *at;
+        }
+        parts.push(&self.buffer[from..]);
+        parts
+    }
 }
 
 impl BatchBuilder {
     /// Starts batch number `batch` at offset `base` of segment `seq`, and reuses the memory of `buffer`.
     pub(crate) fn new(seq: u64, base: u64, batch: u64, mut buffer: Vec<u8>) -> Self {
         buffer.clear();
-        Self { seq, base, batch, bytes: buffer, open: None }
+        Self { seq, base, batch, records: Batch { buffer, shared: Vec::new(), shared_bytes: 0 }, open: None }
     }
 
     /// Adds a record and returns its offset in the segment.
     pub(crate) fn push(&mut self, kind: RecordKind, group: GroupId, index: u64, payload: &[u8]) -> u64 {
-        self.seal(0);
-        let length = u32::try_from(payload.len()).expect("payload limit is below 4 GiB");
-        let start = self.bytes.len();
-        self.open = Some(start);
-        self.bytes.extend_from_slice(&length.to_le_bytes());
-        self.bytes.extend_from_slice(&[0; 4]);
-        self.bytes.push(kind as u8);
-        self.bytes.extend_from_slice(&self.batch.to_le_bytes());
-        self.bytes.extend_from_slice(&group.0.to_le_bytes());
-        self.bytes.extend_from_slice(&index.to_le_bytes());
-        self.bytes.extend_from_slice(payload);
-        self.base + start as u64
+        self.begin_record(kind, group, index, payload, None)
     }
 
-    /// Ends the batch and returns its bytes, which are empty if it has no records.
-    pub(crate) fn finish(mut self) -> Vec<u8> {
+    /// Adds an entry of `head` and `body`, and returns its offset. It neither copies nor reads `body`, whose CRC-32C is
+    /// `body_checksum`.
+    pub(crate) fn push_shared(
+        &mut self,
+        group: GroupId,
+        index: u64,
+        head: &[u8],
+        body: Bytes,
+        body_checksum: u32,
+    ) -> u64 {
+        let offset = self.begin_record(RecordKind::Entry, group, index, head, Some((body_checksum, body.len())));
+        self.records.shared_bytes += body.len() as u64;
+        self.records.shared.push((self.records.buffer.len(), body));
+        offset
+    }
+
+    /// Ends the batch, which is empty if it has no records.
+    pub(crate) fn finish_shared(mut self) -> Batch {
         self.seal(ENDS_BATCH);
-        self.bytes
+        self.records
+    }
+
+    /// As [`BatchBuilder::finish_shared`], but returns the bytes in one piece.
+    pub(crate) fn finish(self) -> Vec<u8> {
+        self.finish_shared().parts().concat()
+    }
+
+    fn begin_record(
+        &mut self,
+        kind: RecordKind,
+        group: GroupId,
+        index: u64,
+        payload: &[u8],
+        shared: Option<(u32, usize)>,
+    ) -> u64 {
+        self.seal(0);
+        let offset = self.base + self.records.len();
+        let bytes = &mut self.records.buffer;
+        self.open = Some(OpenRecord { start: bytes.len(), offset, shared });
+
+        let length = payload.len() + shared.map_or(0, |(_, bytes)| bytes);
+        bytes.extend_from_slice(&u32::try_from(length).expect("payload limit is below 4 GiB").to_le_bytes());
+        bytes.extend_from_slice(&[0; 4]);
+        bytes.push(kind as u8);
+        bytes.extend_from_slice(&self.batch.to_le_bytes());
+        bytes.extend_from_slice(&group.0.to_le_bytes());
+        bytes.extend_from_slice(&index.to_le_bytes());
+        bytes.extend_from_slice(payload);
+        offset
     }
 
     fn seal(&mut self, flag: u8) {
-        let Some(start) = self.open.take() else { return };
-        self.bytes[start + 8] |= flag;
-        let crc = record_checksum(self.seq, self.base + start as u64, &self.bytes[start..]);
-        self.bytes[start + 4..start + 8].copy_from_slice(&crc.to_le_bytes());
+        let Some(OpenRecord { start, offset, shared }) = self.open.take() else { return };
+        let record = &mut self.records.buffer[start..];
+        record[8] |= flag;
+
+        let mut crc = record_checksum(self.seq, offset, record);
+        if let Some((shared_checksum, bytes)) = shared {
+            crc = checksum::combine(crc, shared_checksum, bytes);
+        }
+        record[4..8].copy_from_slice(&crc.to_le_bytes());
     }
 }
 
@@ -271,6 +346,27 @@ mod tests {
         assert_eq!(hex::encode(&bytes[..4]), "03000000");
         assert_eq!(hex::encode(&bytes[8..]), "8a070000000000000005000000000000000900000000000000746965");
         assert_eq!(verify(1, 40, &bytes).map(|head| head.kind), Some(RecordKind::Moved));
+    }
+
+    #[test]
+    fn shared_payloads_give_the_same_bytes_as_copied_ones() {
+        let mut copied = BatchBuilder::new(1, 40, 7, Vec::new());
+        let mut shared = BatchBuilder::new(1, 40, 7, Vec::new());
+        let body = Bytes::from_static(b"beam");
+        for (index, head) in [(1, "tie"), (2, ""), (3, "t")] {
+            let vote = |batch: &mut BatchBuilder| batch.push(RecordKind::State, GroupId(5), 0, b"vote");
+            if index == 3 {
+                assert_eq!(vote(&mut shared), vote(&mut copied));
+            }
+            assert_eq!(
+                shared.push_shared(GroupId(5), index, head.as_bytes(), body.clone(), checksum::crc32c(&body)),
+                copied.push(RecordKind::Entry, GroupId(5), index, format!("{head}beam").as_bytes())
+            );
+        }
+
+        let shared = shared.finish_shared();
+        assert_eq!(shared.parts().iter().filter(|part| part.as_ptr() == body.as_ptr()).count(), 3);
+        assert_eq!(shared.parts().concat(), copied.finish());
     }
 
     #[test]

@@ -53,7 +53,7 @@ pub use deprecated::{ASIDE, LOCK, Torn};
 pub use set_aside::{DAMAGED_DIR_PREFIX, set_aside};
 pub use snapshot::{Snapshot, SnapshotDraft, SnapshotError, SnapshotReader, SnapshotStore};
 pub use wal::{
-    BLOB_OWNER_BYTES, Blob, BlobPosition, Blocked, Config, Corruption, Driver, Entry, GroupLog, LOCK_FILE, OpenError,
-    QUEUE_BATCHES_MAX, ReadError, Recovered, SEGMENT_BYTES_LIMIT, StateSlot, TornTail, WRITE_BYTES_MAX, Wal,
-    WriteError,
+    BLOB_OWNER_BYTES, Blob, BlobPosition, Blocked, Config, Corruption, Driver, Entry, GroupLog, LOCK_FILE, LOGS_MAX,
+    OpenError, QUEUE_BATCHES_MAX, ReadError, Recovered, SEGMENT_BYTES_LIMIT, SplitEntry, StateSlot, TornTail,
+    WRITE_BYTES_MAX, Wal, WriteError,
 };

@@ -10,11 +10,14 @@
 //!    (`wal/writer.rs`).
 //! 4. Only then does it run the callback of each write. That is the acknowledgement on which Raft relies.
 //!
+//! A node may have several logs, each with its own queue and threads (`wal/directory.rs`). A group stays in one of them.
+//!
 //! [`Wal::open`] rebuilds the groups from the segments (`wal/recovery.rs`). `wal.md` describes the files.
 
 mod blob;
 mod checkpoint;
 mod config;
+pub(crate) mod directory;
 mod entry;
 mod error;
 mod group;
@@ -32,10 +35,8 @@ mod write;
 mod writer;
 mod writer_id;
 
-use std::collections::BTreeMap;
-use std::io;
-use std::path::Path;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::ops::Range;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 
@@ -43,8 +44,8 @@ use tiebeam_metrics::Scrape;
 use tiebeam_wire::{GroupId, Instant};
 
 pub use blob::{BLOB_OWNER_BYTES, Blob, BlobPosition};
-pub use config::{Config, QUEUE_BATCHES_MAX, SEGMENT_BYTES_LIMIT, WRITE_BYTES_MAX};
-pub use entry::Entry;
+pub use config::{Config, LOGS_MAX, QUEUE_BATCHES_MAX, SEGMENT_BYTES_LIMIT, WRITE_BYTES_MAX};
+pub use entry::{Entry, SplitEntry};
 pub use error::{Blocked, Corruption, OpenError, ReadError, WriteError};
 pub use group_log::GroupLog;
 pub use recovery::{Recovered, TornTail};
@@ -53,19 +54,12 @@ use tiebeam_world::lock;
 pub use writer::Driver;
 
 use crate::disk::Disk;
+use directory::{Directory, log_dir};
 use group::Group;
-use metrics::WriterMetrics;
-use open_files::OpenFiles;
 use open_log::OpenLog;
-use queue::{Queue, WakeWriter};
-use writer::Writer;
-use writer_id::WriterId;
 
 /// The lock file in the data directory.
 pub const LOCK_FILE: &str = "lock";
-
-/// The directory of the segments and blob files, within the data directory.
-const SEGMENTS_DIR: &str = "wal";
 
 /// The number of [ticks](Wal::tick) without any progress after which the log hangs.
 const STALLED_TICKS_MAX: u64 = 10;
@@ -79,10 +73,14 @@ const STALLED_TICKS_MAX: u64 = 10;
 /// Dropping the log closes it; see [`Wal::close`].
 #[derive(Debug)]
 pub struct Wal {
-    /// The queue, the groups and the open files, which the writer and each [`GroupLog`] use too.
-    shared: Arc<OpenLog>,
-    /// The writer thread. `None` after [`Wal::close`], and if a [`Driver`] writes instead.
-    writer: Mutex<Option<JoinHandle<()>>>,
+    /// The queue, the groups and the open files of each log, which its writer and each [`GroupLog`] use too.
+    logs: Vec<Arc<OpenLog>>,
+    /// How many of them get new groups.
+    used_logs: usize,
+    /// When reading the segments began and ended.
+    opening: Range<Instant>,
+    /// The writer threads. None after [`Wal::close`], and if a [`Driver`] writes instead.
+    writers: Mutex<Vec<JoinHandle<()>>>,
 }
 
 impl Wal {
@@ -95,131 +93,144 @@ impl Wal {
     /// [`OpenError::MissingSegment`] if data is damaged, which leaves the disk unchanged, and [`OpenError::Io`] or
     /// [`OpenError::Config`].
     pub fn open(config: Config, disk: Arc<dyn Disk>) -> Result<(Self, Recovered), OpenError> {
-        let (shared, writer, recovered) = Self::load(config, disk, None)?;
-        let writer = Mutex::new(Some(writer::start(writer)?));
-        Ok((Self { shared, writer }, recovered))
+        Self::open_with_logs(config, 1, disk)
+    }
+
+    /// As [`Wal::open`], but spreads new groups over `logs` logs, which write and sync side by side. Existing groups
+    /// stay where they are, also in a log beyond that number. The logs share the cache; other limits hold for each.
+    ///
+    /// # Errors
+    /// Fails as [`Wal::open`] does, and with [`OpenError::Config`] unless `logs` is from 1 to [`LOGS_MAX`].
+    pub fn open_with_logs(config: Config, logs: usize, disk: Arc<dyn Disk>) -> Result<(Self, Recovered), OpenError> {
+        if !(1..=LOGS_MAX).contains(&logs) {
+            return Err(OpenError::Config { field: "logs" });
+        }
+        let began = tiebeam_world::now();
+        let directory = Directory::lock(config, disk)?;
+        let count = directory.existing_logs()?.max(logs);
+
+        let mut all = Recovered::default();
+        let mut loaded = Vec::new();
+        let mut writers = Vec::new();
+        for number in 0..count {
+            let (log, writer, recovered) = directory.load(number, count, None)?;
+            all.segments += recovered.segments;
+            all.records += recovered.records;
+            all.torn = all.torn.or(recovered.torn);
+            loaded.push(log);
+            writers.push(writer);
+        }
+        directory.record_count(count)?;
+
+        let wal =
+            Self { logs: loaded, used_logs: logs, opening: began..tiebeam_world::now(), writers: Mutex::default() };
+        for writer in writers {
+            let thread = writer::start(writer)?;
+            lock(&wal.writers).push(thread);
+        }
+        Ok((wal, all))
     }
 
     /// Opens a log without threads, for simulations. It writes only when its [`Driver`] is called. `wake` is
     /// called when there is something to write, and must not access the log. Callers never wait for room in the queue.
     ///
     /// # Errors
-    /// Fails as [`Wal::open`] does.
+    /// Fails as [`Wal::open`] does, and with [`OpenError::Config`] if the directory has several logs.
     pub fn open_driven(
         config: Config,
         disk: Arc<dyn Disk>,
         wake: impl Fn() + Send + Sync + 'static,
     ) -> Result<(Self, Driver, Recovered), OpenError> {
-        let (shared, writer, recovered) = Self::load(config, disk, Some(Box::new(wake)))?;
-        Ok((Self { shared, writer: Mutex::default() }, Driver::new(writer), recovered))
-    }
+        let began = tiebeam_world::now();
+        let directory = Directory::lock(config, disk)?;
+        if directory.existing_logs()? > 1 {
+            return Err(OpenError::Config { field: "logs" });
+        }
 
-    /// Locks the directory and recovers the log. The caller decides where the returned writer runs.
-    fn load(
-        config: Config,
-        disk: Arc<dyn Disk>,
-        wake: Option<WakeWriter>,
-    ) -> Result<(Arc<OpenLog>, Writer, Recovered), OpenError> {
-        config.check()?;
-        let start = tiebeam_world::now();
-
-        create_dir(&*disk, &config.dir)?;
-        let directory_lock = disk.lock(&config.dir.join(LOCK_FILE)).map_err(|source| match source.kind() {
-            io::ErrorKind::WouldBlock => OpenError::Locked { dir: config.dir.clone() },
-            _ => OpenError::Io { operation: "lock", path: config.dir.join(LOCK_FILE), source },
-        })?;
-
-        let wal_dir = config.dir.join(SEGMENTS_DIR);
-        create_dir(&*disk, &wal_dir)?;
-        let log = recovery::recover(&wal_dir, &*disk)?;
-
-        let shared = Arc::new(OpenLog {
-            queue: Queue::new(&config, wake),
-            files: OpenFiles::new(wal_dir.clone(), Arc::clone(&disk)),
-            groups: Mutex::new(BTreeMap::new()),
-            cached_bytes: AtomicU64::new(0),
-            current_segment: AtomicU64::new(log.current.seq),
-            writer_metrics: WriterMetrics::default(),
-            opening: start..tiebeam_world::now(),
-            blocked: Mutex::default(),
-            stalled_ticks: Default::default(),
-            directory_lock: Mutex::new(Some(directory_lock)),
-            config,
-        });
-
-        let recovered = log.recovered.clone();
-        let writer = Writer::new(Arc::clone(&shared), disk, wal_dir, log);
-        Ok((shared, writer, recovered))
+        let (log, writer, recovered) = directory.load(0, 1, Some(Box::new(wake)))?;
+        let wal =
+            Self { logs: vec![log], used_logs: 1, opening: began..tiebeam_world::now(), writers: Mutex::default() };
+        Ok((wal, Driver::new(writer), recovered))
     }
 
     /// Returns the log of a group, which is empty if nothing was written to it. Cheap.
     #[must_use]
     pub fn group(&self, group: GroupId) -> GroupLog {
-        let mut groups = self.shared.groups();
+        let known = |log: &Arc<OpenLog>| Some(GroupLog::new(Arc::clone(log.groups().get(&group)?), Arc::clone(log)));
+        if let Some(known) = self.logs.iter().find_map(known) {
+            return known;
+        }
+
+        let log = &self.logs[(group.0 % self.used_logs as u64) as usize];
+        let mut groups = log.groups();
         let group = groups.entry(group).or_insert_with(|| Arc::new(Group::empty(group)));
-        GroupLog::new(Arc::clone(group), Arc::clone(&self.shared))
+        GroupLog::new(Arc::clone(group), Arc::clone(log))
     }
 
     /// Returns all groups that have data, in ascending order.
     #[must_use]
     pub fn groups(&self) -> Vec<GroupId> {
-        self.shared.groups().values().filter(|group| group.lock().exists).map(|group| group.id).collect()
+        let mut groups = Vec::new();
+        for log in &self.logs {
+            groups.extend(log.groups().values().filter(|group| group.lock().exists).map(|group| group.id));
+        }
+        groups.sort_unstable();
+        groups
     }
 
     /// Lets a full queue accept writes instead of blocking their threads, which a hung disk would do for ever. Callers
     /// must then wait for [`GroupLog::poll_room`] or for their earlier writes.
     pub fn never_block_callers(&self) {
-        self.shared.queue.never_block();
+        self.logs.iter().for_each(|log| log.queue.never_block());
     }
 
     /// Checks whether each thread that writes makes progress. Call it once a second.
     pub fn tick(&self) {
-        for writer in WriterId::all() {
-            if self.shared.queue.has_work(writer) {
-                self.shared.stalled_ticks[writer.index()].fetch_add(1, Ordering::Relaxed);
-            } else {
-                self.shared.note_progress(writer);
-            }
-        }
+        self.logs.iter().for_each(|log| log.tick());
     }
 
     /// Returns whether a thread has writes to do, and the disk hasn't answered it for ten [ticks](Wal::tick).
     #[must_use]
     pub fn is_hung(&self) -> bool {
-        self.shared.stalled_ticks.iter().any(|ticks| ticks.load(Ordering::Relaxed) >= STALLED_TICKS_MAX)
+        let mut stalls = self.logs.iter().flat_map(|log| &log.stalled_ticks);
+        stalls.any(|ticks| ticks.load(Ordering::Relaxed) >= STALLED_TICKS_MAX)
+    }
+
+    fn shortage(&self) -> Option<Blocked> {
+        self.logs.iter().find_map(|log| log.shortage())
     }
 
     /// Returns whether writes are waiting for disk space, file handles, memory or a hung disk. They continue by
     /// themselves.
     #[must_use]
     pub fn is_blocked(&self) -> bool {
-        self.is_hung() || self.shared.shortage().is_some()
+        self.is_hung() || self.shortage().is_some()
     }
 
     /// Returns why writes are waiting, or none if they are not.
     #[must_use]
     pub fn blocked(&self) -> Option<Blocked> {
         if self.is_hung() {
-            return Some(Blocked::by_hang("write", self.shared.config.dir.join(SEGMENTS_DIR)));
+            return Some(Blocked::by_hang("write", log_dir(&self.logs[0].config.dir, 0)));
         }
-        self.shared.shortage()
+        self.shortage()
     }
 
     /// Returns when opening the log began.
     #[must_use]
     pub fn opened_at(&self) -> Instant {
-        self.shared.opening.start
+        self.opening.start
     }
 
     /// Writes the metrics of the log.
     pub fn measure(&self, scrape: &mut Scrape) {
-        self.shared.writer_metrics.measure(scrape);
+        self.logs[0].writer_metrics.measure(scrape);
 
-        let took = self.shared.opening.end.since(self.shared.opening.start).as_secs_f64();
+        let took = self.opening.end.since(self.opening.start).as_secs_f64();
         scrape.gauge("tiebeam_storage_recovery_seconds", "How long the start took to read and verify the log.", took);
 
         let help = "1 while writes wait for disk space, file handles or memory.";
-        scrape.gauge("tiebeam_storage_full", help, u32::from(self.shared.shortage().is_some()));
+        scrape.gauge("tiebeam_storage_full", help, u32::from(self.shortage().is_some()));
     }
 
     /// Writes all queued writes, marks the log as closed properly, and ends its threads. Blocks until then.
@@ -227,16 +238,21 @@ impl Wal {
     ///
     /// After a proper close, any damage to the log is reported and can't be mistaken for a torn tail.
     pub fn close(&self) {
-        self.shared.queue.close();
+        self.logs.iter().for_each(|log| log.queue.close());
 
-        let writer = lock(&self.writer).take();
-        // If a callback drops the last handle, this runs on the writer thread, which can't wait for itself.
-        if let Some(writer) = writer.filter(|writer| writer.thread().id() != std::thread::current().id()) {
-            // A panic of the writer was logged, and has stopped the log.
-            drop(writer.join());
-            // Nothing is written any more, even if handles still exist.
-            drop(lock(&self.shared.directory_lock).take());
+        // If a callback drops the last handle, this runs on a writer thread, which can't wait for itself.
+        let writers = std::mem::take(&mut *lock(&self.writers));
+        let is_writer = writers.iter().any(|writer| writer.thread().id() == std::thread::current().id());
+        if is_writer || writers.is_empty() {
+            return;
         }
+
+        for writer in writers {
+            // A panic of the writer was logged, and has stopped its log.
+            drop(writer.join());
+        }
+        // Nothing is written any more, even if handles still exist.
+        drop(lock(&self.logs[0].directory_lock).take());
     }
 }
 
@@ -244,12 +260,4 @@ impl Drop for Wal {
     fn drop(&mut self) {
         self.close();
     }
-}
-
-fn create_dir(disk: &dyn Disk, path: &Path) -> Result<(), OpenError> {
-    disk.create_dir(path).map_err(|source| OpenError::Io {
-        operation: "create directory",
-        path: path.to_owned(),
-        source,
-    })
 }

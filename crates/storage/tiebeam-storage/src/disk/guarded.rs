@@ -14,6 +14,8 @@ use tiebeam_world::lock;
 
 use super::{Disk, DiskFile, DiskLock, RealDisk, Space};
 use crate::format::parse_segment_name;
+use crate::wal::LOGS_MAX;
+use crate::wal::directory::log_dir;
 
 /// The machine's file system, which [finds lost files](Disk::find_lost_file): lock files, and after
 /// [`GuardedDisk::guard_log`] the log's segments and folders.
@@ -28,12 +30,18 @@ pub struct GuardedDisk {
 struct State {
     /// The paths that must still lead to these files. An open file keeps its inode number on any file system.
     pinned: BTreeMap<PathBuf, Arc<File>>,
-    /// The folder of the log, once it is guarded.
-    log_dir: Option<PathBuf>,
+    /// The folders of the logs, once they are guarded.
+    log_dirs: BTreeSet<PathBuf>,
     /// The segments of the log. Sealed ones never change, so it is enough that they exist.
     segments: BTreeSet<PathBuf>,
     /// The result of the last check.
     lost: Option<PathBuf>,
+}
+
+impl State {
+    fn is_in_log(&self, path: &Path) -> bool {
+        path.parent().is_some_and(|dir| self.log_dirs.contains(dir))
+    }
 }
 
 impl GuardedDisk {
@@ -43,13 +51,15 @@ impl GuardedDisk {
     /// # Errors
     /// Returns the error of the operating system.
     pub fn guard_log(&self, dir: &Path) -> io::Result<()> {
-        let log_dir = dir.join("wal");
-        self.pin(&log_dir)?;
         self.pin(&dir.join("snapshots"))?;
 
-        lock(&self.state).log_dir = Some(log_dir.clone());
-        for name in RealDisk.list(&log_dir)? {
-            self.add_if_segment(&log_dir.join(name));
+        let further = (1..LOGS_MAX).map(|number| log_dir(dir, number)).filter(|log_dir| log_dir.exists());
+        for log_dir in further.chain([log_dir(dir, 0)]) {
+            self.pin(&log_dir)?;
+            lock(&self.state).log_dirs.insert(log_dir.clone());
+            for name in RealDisk.list(&log_dir)? {
+                self.add_if_segment(&log_dir.join(name));
+            }
         }
         Ok(())
     }
@@ -65,10 +75,10 @@ impl GuardedDisk {
         let has_segment_name = path.file_name().and_then(|name| parse_segment_name(name.to_str()?)).is_some();
         {
             let state = &mut *lock(&self.state);
-            if !has_segment_name || path.parent() != state.log_dir.as_deref() {
+            if !has_segment_name || !state.is_in_log(path) {
                 return;
             }
-            if let Some(sealed) = state.segments.last() {
+            if let Some(sealed) = state.segments.iter().rfind(|segment| segment.parent() == path.parent()) {
                 state.pinned.remove(sealed);
             }
             state.segments.insert(path.to_owned());
@@ -126,7 +136,7 @@ impl Disk for GuardedDisk {
             let mut state = lock(&self.state);
             state.pinned.remove(path);
             state.segments.remove(path);
-            path.parent() == state.log_dir.as_deref()
+            state.is_in_log(path)
         };
         match self.check_intact() {
             Ok(()) => RealDisk.remove(path),

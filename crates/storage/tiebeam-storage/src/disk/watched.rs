@@ -4,11 +4,12 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
 use tiebeam_world::lock;
+use tiebeam_world::shards::may_block;
 
 use super::{Disk, DiskFile, DiskLock, Space};
 
 /// A view of another disk that knows [which calls haven't returned](Disk::pending_call), and that can be
-/// [probed](Disk::probe).
+/// [probed](Disk::probe). A call that takes long doesn't hold up the other Raft groups of its thread.
 #[derive(Debug)]
 pub struct WatchedDisk {
     disk: Arc<dyn Disk>,
@@ -123,7 +124,7 @@ struct CallTable {
 impl Calls {
     fn run<T>(&self, operation: &'static str, path: Arc<Path>, call: impl FnOnce() -> T) -> T {
         let number = self.begin(operation, path);
-        let result = call();
+        let result = may_block(call);
         lock(&self.0).pending.remove(&number);
         result
     }
@@ -149,9 +150,13 @@ impl DiskFile for WatchedFile {
         self.calls.run("write", Arc::clone(&self.path), || self.file.write_at(bytes, offset))
     }
 
+    fn write_parts_at(&self, parts: &[&[u8]], offset: u64) -> io::Result<()> {
+        self.calls.run("write", Arc::clone(&self.path), || self.file.write_parts_at(parts, offset))
+    }
+
     // Reads are too frequent to share a lock. The next probe finds a volume on which they hang.
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<()> {
-        self.file.read_at(buffer, offset)
+        may_block(|| self.file.read_at(buffer, offset))
     }
 
     fn sync_data(&self) -> io::Result<()> {
@@ -159,7 +164,7 @@ impl DiskFile for WatchedFile {
     }
 
     fn len(&self) -> io::Result<u64> {
-        self.file.len()
+        may_block(|| self.file.len())
     }
 
     fn truncate(&self, len: u64) -> io::Result<()> {

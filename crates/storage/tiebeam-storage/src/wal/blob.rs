@@ -63,13 +63,13 @@ impl BlobLocation {
         checksum::crc32c(outside) == self.checksum
     }
 
-    /// Returns the payload of the record for an entry that ends with this blob.
-    pub(crate) fn encode_with(&self, entry: &[u8]) -> Vec<u8> {
+    /// Returns the payload of the record for an entry of `head` and a `body` that ends with this blob.
+    pub(crate) fn encode_with(&self, head: &[u8], body: &[u8]) -> Vec<u8> {
         let file = self.file.to_le_bytes();
         let offset = self.offset.to_le_bytes();
         let length = self.length.to_le_bytes();
         let checksum = self.checksum.to_le_bytes();
-        [&file[..], &offset, &length, &checksum, &entry[..entry.len() - self.outside_bytes()]].concat()
+        [&file[..], &offset, &length, &checksum, head, &body[..body.len() - self.outside_bytes()]].concat()
     }
 
     /// Splits the payload of a record into the location and the start of the entry; `None` if it is no such payload.
@@ -100,7 +100,7 @@ mod tests {
     fn golden_bytes_of_an_entry_with_a_blob() {
         let entry = b"tie--owner-123456789";
         let blob = BlobLocation::new(2, 0x1122, &entry[3..]);
-        let payload = blob.encode_with(entry);
+        let payload = blob.encode_with(&entry[..2], &entry[2..]);
         assert_eq!(hex::encode(&payload[..24]), "0200000000000000221100000000000011000000839206e3");
         assert_eq!(BlobLocation::decode(&payload), Some((blob, &b"tie--owner-"[..])));
         assert_eq!(crate::format::RecordKind::EntryWithBlob as u8, 11);

@@ -51,3 +51,5 @@ pub const SEGMENT_BYTES_LIMIT: u64 = 1 << 30;
 pub const WRITE_BYTES_MAX: usize = 1 << 30;
 /// The number of full batches that the queue can hold.
 pub const QUEUE_BATCHES_MAX: usize = 16;
+/// The maximum number of logs of a node.
+pub const LOGS_MAX: usize = 16;

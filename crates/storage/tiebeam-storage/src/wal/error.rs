@@ -122,6 +122,9 @@ pub enum Corruption {
     /// The record has a valid checksum but no valid content.
     #[error("record has a valid checksum but no valid content")]
     Shape,
+    /// The file that counts the logs is invalid.
+    #[error("number of logs is invalid")]
+    LogCount,
     /// An entry that was not purged is missing from all segments.
     #[error("entry {index} of group {group} is missing from all segments")]
     Entry {

@@ -7,12 +7,12 @@ use tiebeam_wire::{GroupId, Instant};
 
 use super::WriteError;
 use super::blob::BlobLocation;
-use super::entry::{Entry, Location};
+use super::entry::{Entry, Location, SplitEntry};
 use super::state_slot::{Slots, StateSlot};
 use crate::format::RECORD_HEADER_BYTES;
 
 /// The size of an entry in memory beside its payload.
-const CACHED_ENTRY_BYTES: u64 = size_of::<Bytes>() as u64;
+const CACHED_ENTRY_BYTES: u64 = size_of::<SplitEntry>() as u64;
 
 /// The in-memory state of a group's log.
 #[derive(Debug)]
@@ -46,8 +46,8 @@ pub(crate) struct GroupState {
     pub(crate) purged: u64,
     pub(crate) last: u64,
     pub(crate) slots: Slots,
-    /// The payloads of the last entries, in order, up to the entry `last`.
-    recent: VecDeque<Bytes>,
+    /// The last entries, in order, up to the entry `last`.
+    recent: VecDeque<SplitEntry>,
     /// The purged index of the disk view. `located` starts after it.
     pub(crate) located_purged: u64,
     /// The locations of the entries above `located_purged` on the disk.
@@ -64,7 +64,7 @@ pub(crate) struct GroupState {
 /// Where an entry can be read.
 #[derive(Debug)]
 pub(crate) enum EntrySource {
-    Memory(Bytes),
+    Memory(SplitEntry),
     Disk(Location),
     DiskWithBlob(Location, BlobLocation),
 }
@@ -76,7 +76,7 @@ impl GroupState {
     }
 
     /// Appends entries to the memory view. Returns by how many bytes the cache grew.
-    pub(crate) fn append(&mut self, group: GroupId, entries: &[Entry]) -> Result<u64, WriteError> {
+    pub(crate) fn append(&mut self, group: GroupId, entries: &[SplitEntry]) -> Result<u64, WriteError> {
         for (expected, entry) in (self.last + 1..).zip(entries) {
             if entry.index != expected {
                 return Err(WriteError::NotConsecutive { group, expected, found: entry.index });
@@ -84,8 +84,8 @@ impl GroupState {
         }
         self.exists |= !entries.is_empty();
         self.last += entries.len() as u64;
-        self.recent.extend(entries.iter().map(|entry| entry.payload.clone()));
-        Ok(entries.iter().map(|entry| cost(&entry.payload)).sum())
+        self.recent.extend(entries.iter().cloned());
+        Ok(entries.iter().map(cost).sum())
     }
 
     /// Replaces the payloads of those entries that are cached. Returns the size of the new ones and of the former ones.
@@ -95,9 +95,9 @@ impl GroupState {
         let mut freed = 0;
         for entry in entries {
             let at = entry.index.checked_sub(recent_from + 1).and_then(|at| usize::try_from(at).ok());
-            if let Some(payload) = at.and_then(|at| self.recent.get_mut(at)) {
-                added += cost(&entry.payload);
-                freed += cost(&std::mem::replace(payload, entry.payload.clone()));
+            if let Some(cached) = at.and_then(|at| self.recent.get_mut(at)) {
+                freed += cost(&std::mem::replace(cached, entry.clone().into()));
+                added += cost(cached);
             }
         }
         (added, freed)
@@ -115,7 +115,7 @@ impl GroupState {
         let gone = (self.last - after).min(self.recent.len() as u64);
         let keep = self.recent.len() - usize::try_from(gone).expect("at most the length of a deque");
         self.last = after;
-        self.recent.drain(keep..).map(|payload| cost(&payload)).sum()
+        self.recent.drain(keep..).map(|entry| cost(&entry)).sum()
     }
 
     /// Removes the entries up to `upto` from the memory view. Returns by how many bytes the cache shrank.
@@ -171,7 +171,7 @@ impl GroupState {
 
     /// Returns the lowest index from which all records together take at most `bytes_max`.
     pub(crate) fn first_within(&self, bytes_max: u64) -> u64 {
-        let recent = self.recent.iter().map(|payload| payload.len() as u64).rev();
+        let recent = self.recent.iter().map(|entry| entry.len() as u64).rev();
         // The entries that are not cached any more.
         let evicted = (self.last - self.recent.len() as u64).saturating_sub(self.located_purged);
         let evicted = usize::try_from(evicted).expect("a position in a deque fits in usize");
@@ -193,11 +193,11 @@ impl GroupState {
         let gone = upto.saturating_sub(recent_from).min(self.recent.len() as u64);
         self.recent
             .drain(..usize::try_from(gone).expect("a position in a deque fits in usize"))
-            .map(|payload| cost(&payload))
+            .map(|entry| cost(&entry))
             .sum()
     }
 }
 
-fn cost(payload: &Bytes) -> u64 {
-    payload.len() as u64 + CACHED_ENTRY_BYTES
+const fn cost(entry: &SplitEntry) -> u64 {
+    entry.len() as u64 + CACHED_ENTRY_BYTES
 }

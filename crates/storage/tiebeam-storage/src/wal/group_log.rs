@@ -6,14 +6,20 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
-use tiebeam_wire::GroupId;
+use tiebeam_wire::{GroupId, checksum};
 
 use super::group::{Group, GroupState};
 use super::open_log::OpenLog;
 use super::read::read;
 use super::write::{Change, Write};
-use super::{BLOB_OWNER_BYTES, Blob, BlobPosition, Entry, ReadError, StateSlot, WRITE_BYTES_MAX, WriteError};
+use super::{
+    BLOB_OWNER_BYTES, Blob, BlobPosition, Entry, ReadError, SplitEntry, StateSlot, WRITE_BYTES_MAX, WriteError,
+};
 use crate::format::RECORD_HEADER_BYTES;
+
+/// From this size on, the caller's thread computes the checksum of a body, and the writer passes it to the system as it
+/// is. Smaller ones are copied more quickly than that.
+const SHARED_BYTES_MIN: usize = 4 * 1024;
 
 /// The log of one group within the node's [`super::Wal`]. Cheap to clone; all clones refer to the same log.
 ///
@@ -64,21 +70,47 @@ impl GroupLog {
         mut blob_of: impl FnMut(&Entry) -> Option<Blob>,
         done: impl FnOnce(Result<(), WriteError>) + Send + 'static,
     ) -> Result<(), WriteError> {
-        let checked_blob = |entry: &Entry| {
-            let blob = blob_of(entry)?;
-            let sizes = BLOB_OWNER_BYTES..=entry.payload.len();
-            assert!(sizes.contains(&blob.bytes), "blob has {} bytes, expected {sizes:?}", blob.bytes);
-            Some((entry.index, blob))
+        let with_blob = |entry: Entry| {
+            let blob = blob_of(&entry);
+            (entry.into(), blob)
         };
-        let blobs = entries.iter().filter_map(checked_blob).collect();
-        let bytes = entries.iter().map(|entry| record_bytes(&entry.payload)).sum();
+        self.append_split(entries.into_iter().map(with_blob), done)
+    }
+
+    /// As [`GroupLog::append_with_blobs`], for entries in two parts. A blob lies within the body of its entry.
+    ///
+    /// # Errors
+    /// Fails as [`GroupLog::append`] does.
+    ///
+    /// # Panics
+    /// If a blob is larger than that body, or smaller than [`BLOB_OWNER_BYTES`].
+    pub fn append_split(
+        &self,
+        appended: impl IntoIterator<Item = (SplitEntry, Option<Blob>)>,
+        done: impl FnOnce(Result<(), WriteError>) + Send + 'static,
+    ) -> Result<(), WriteError> {
+        let mut entries = Vec::new();
+        let mut blobs = Vec::new();
+        let mut checksums = Vec::new();
+        for (entry, blob) in appended {
+            if let Some(blob) = blob {
+                let sizes = BLOB_OWNER_BYTES..=entry.body.len();
+                assert!(sizes.contains(&blob.bytes), "blob has {} bytes, expected {sizes:?}", blob.bytes);
+                blobs.push((entry.index, blob));
+            } else if entry.body.len() >= SHARED_BYTES_MIN || !entry.head.is_empty() {
+                checksums.push((entry.index, checksum::crc32c(&entry.body)));
+            }
+            entries.push(entry);
+        }
+
+        let bytes = entries.iter().map(|entry| (RECORD_HEADER_BYTES + entry.len()) as u64).sum();
         self.write(bytes, done, |state| {
             let added = state.append(self.group.id, &entries)?;
             self.shared.cached_bytes.fetch_add(added, Ordering::Relaxed);
             if entries.is_empty() {
                 return Ok(Change::Barrier);
             }
-            Ok(Change::Append { entries, blobs, blob_locations: Vec::new() })
+            Ok(Change::Append { entries, checksums, blobs, blob_locations: Vec::new() })
         })
     }
 
@@ -267,6 +299,14 @@ impl GroupLog {
     /// Returns [`ReadError::Purged`] if the range starts too low, [`ReadError::Corrupt`] with the location,
     /// [`ReadError::Io`], or [`ReadError::Stopped`] after a failed write, since memory may then be ahead of the disk.
     pub fn read(&self, range: Range<u64>, bytes_max: usize) -> Result<Vec<Entry>, ReadError> {
+        Ok(self.read_split(range, bytes_max)?.into_iter().map(Entry::from).collect())
+    }
+
+    /// As [`GroupLog::read`], but doesn't join the parts of cached entries.
+    ///
+    /// # Errors
+    /// Fails as [`GroupLog::read`] does.
+    pub fn read_split(&self, range: Range<u64>, bytes_max: usize) -> Result<Vec<SplitEntry>, ReadError> {
         read(&self.group, &self.shared, range, bytes_max)
     }
 

@@ -111,8 +111,8 @@ impl HeldWrites {
 fn push_blobs(change: &Change, unwritten: &mut Vec<UnwrittenBlob>) {
     let Change::Append { entries, blobs, .. } = change else { return };
     for (index, blob) in blobs {
-        let payload = &entries[(index - entries[0].index) as usize].payload;
-        let bytes = payload.slice(payload.len() - blob.bytes..);
+        let body = &entries[(index - entries[0].index) as usize].body;
+        let bytes = body.slice(body.len() - blob.bytes..);
         unwritten.push(UnwrittenBlob { bytes, begins_file: blob.begins_file });
     }
 }

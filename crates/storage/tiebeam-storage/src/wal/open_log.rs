@@ -1,11 +1,10 @@
 use std::collections::BTreeMap;
 use std::fmt;
-use std::ops::Range;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use tiebeam_wire::{GroupId, Instant};
+use tiebeam_wire::GroupId;
 use tiebeam_world::lock;
 
 use super::group::Group;
@@ -26,18 +25,20 @@ pub(crate) struct OpenLog {
     pub(super) files: OpenFiles,
     pub(super) groups: Mutex<BTreeMap<GroupId, Arc<Group>>>,
     /// The size of all cached entries of all groups.
-    pub(super) cached_bytes: AtomicU64,
+    pub(super) cached_bytes: Arc<AtomicU64>,
+    /// The same for each log of the node.
+    pub(super) cached_by_all: Vec<Arc<AtomicU64>>,
     /// The number of the segment that is being written.
     pub(super) current_segment: AtomicU64,
-    pub(super) writer_metrics: WriterMetrics,
-    /// When reading the segments began and ended.
-    pub(super) opening: Range<Instant>,
+    pub(super) writer_metrics: Arc<WriterMetrics>,
     /// The writers that wait for disk space, file handles or memory.
     pub(super) blocked: Mutex<BTreeMap<WriterId, Blocked>>,
+    /// Whether `blocked` has any. Each command asks, and shouldn't take a lock for that.
+    pub(super) has_shortage: AtomicBool,
     /// For how many ticks each writer has had work and made no progress.
     pub(super) stalled_ticks: [AtomicU64; WriterId::COUNT],
-    /// Locks the directory against other processes and other logs. None after the log is closed.
-    pub(super) directory_lock: Mutex<Option<Box<dyn DiskLock>>>,
+    /// Locks the directory against other processes and other [`Wal`](super::Wal)s. None after all logs are closed.
+    pub(super) directory_lock: Arc<Mutex<Option<Box<dyn DiskLock>>>>,
 }
 
 impl OpenLog {
@@ -46,8 +47,31 @@ impl OpenLog {
         self.stalled_ticks[writer.index()].store(0, Ordering::Relaxed);
     }
 
+    /// Returns how much this log may cache: what the others leave of the limit, but at least its equal share. Only a log
+    /// that writes can evict, so one that has become idle may keep more than its share.
+    pub(super) fn cache_limit(&self) -> u64 {
+        let limit = self.config.cache_bytes_max as u64;
+        let others = self.cached_by_all.iter().filter(|cached| !Arc::ptr_eq(cached, &self.cached_bytes));
+        let left = limit.saturating_sub(others.map(|cached| cached.load(Ordering::Relaxed)).sum());
+        left.max(limit / self.cached_by_all.len() as u64)
+    }
+
+    /// Counts a tick for each writer that has work.
+    pub(super) fn tick(&self) {
+        for writer in WriterId::all() {
+            if self.queue.has_work(writer) {
+                self.stalled_ticks[writer.index()].fetch_add(1, Ordering::Relaxed);
+            } else {
+                self.note_progress(writer);
+            }
+        }
+    }
+
     /// Returns what a writer lacks, if one waits for disk space, file handles or memory.
     pub(super) fn shortage(&self) -> Option<Blocked> {
+        if !self.has_shortage.load(Ordering::Acquire) {
+            return None;
+        }
         lock(&self.blocked).values().next().cloned()
     }
 
@@ -79,6 +103,7 @@ impl OpenLog {
         let mut blocked = lock(&self.blocked);
         let is_first = blocked.is_empty();
         blocked.insert(writer, reason.clone());
+        self.has_shortage.store(true, Ordering::Release);
         drop(blocked);
 
         if is_first {
@@ -89,6 +114,7 @@ impl OpenLog {
     fn end_shortage(&self, writer: WriterId) {
         let mut blocked = lock(&self.blocked);
         let was_last = blocked.remove(&writer).is_some() && blocked.is_empty();
+        self.has_shortage.store(!blocked.is_empty(), Ordering::Release);
         drop(blocked);
 
         if was_last {

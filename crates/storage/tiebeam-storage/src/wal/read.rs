@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use super::ReadError;
 use super::blob::{BLOB_LOCATION_BYTES, BLOB_OWNER_BYTES, BlobLocation};
-use super::entry::{Entry, Location};
+use super::entry::{Entry, Location, SplitEntry};
 use super::group::{EntrySource, Group};
 use super::open_log::OpenLog;
 use crate::format::{RECORD_HEADER_BYTES, RecordKind, verify};
@@ -25,7 +25,7 @@ pub(crate) fn read_located(
     for (index, location) in locations {
         load_run(group, shared, *index, &[*location], &mut entries)?;
     }
-    Ok(entries)
+    Ok(entries.into_iter().map(Entry::from).collect())
 }
 
 pub(super) fn read(
@@ -33,7 +33,7 @@ pub(super) fn read(
     shared: &OpenLog,
     range: Range<u64>,
     bytes_max: usize,
-) -> Result<Vec<Entry>, ReadError> {
+) -> Result<Vec<SplitEntry>, ReadError> {
     let attempt = || {
         if let Some(error) = shared.queue.failure() {
             return Err(ReadError::Stopped(error));
@@ -62,7 +62,7 @@ fn plan(group: &Group, range: &Range<u64>, bytes_max: usize) -> Result<Vec<Entry
     for index in range.start..range.end.min(state.last + 1) {
         let found = state.find(index);
         bytes += match &found {
-            EntrySource::Memory(payload) => payload.len(),
+            EntrySource::Memory(entry) => entry.len(),
             EntrySource::Disk(location) | EntrySource::DiskWithBlob(location, _) => location.length as usize,
         };
         if bytes > bytes_max && !plan.is_empty() {
@@ -73,18 +73,18 @@ fn plan(group: &Group, range: &Range<u64>, bytes_max: usize) -> Result<Vec<Entry
     Ok(plan)
 }
 
-fn load(group: &Group, shared: &OpenLog, first: u64, plan: &[EntrySource]) -> Result<Vec<Entry>, ReadError> {
+fn load(group: &Group, shared: &OpenLog, first: u64, plan: &[EntrySource]) -> Result<Vec<SplitEntry>, ReadError> {
     let mut entries = Vec::with_capacity(plan.len());
     while entries.len() < plan.len() {
         let index = first + entries.len() as u64;
         match &plan[entries.len()] {
-            EntrySource::Memory(payload) => entries.push(Entry { index, payload: payload.clone() }),
+            EntrySource::Memory(entry) => entries.push(entry.clone()),
             EntrySource::Disk(location) => {
                 let run = run(*location, &plan[entries.len() + 1..]);
                 load_run(group, shared, index, &run, &mut entries)?;
             }
             EntrySource::DiskWithBlob(location, blob) => {
-                entries.push(Entry { index, payload: load_with_blob(group, shared, index, *location, blob)? });
+                entries.push(Entry { index, payload: load_with_blob(group, shared, index, *location, blob)? }.into());
             }
         }
     }
@@ -104,7 +104,7 @@ fn load_with_blob(
     load_run(group, shared, index, &[record], &mut records)?;
     let mut payload = vec![0; location.length as usize];
     let (inside, outside) = payload.split_at_mut(inside_bytes);
-    inside.copy_from_slice(&records[0].payload[BLOB_LOCATION_BYTES..]);
+    inside.copy_from_slice(&records[0].body[BLOB_LOCATION_BYTES..]);
     let read = shared.files.open_blobs(blob.file);
     let path = shared.files.blob_path(blob.file);
     match read.and_then(|file| file.read_at(outside, blob.offset + BLOB_OWNER_BYTES as u64)) {
@@ -137,7 +137,7 @@ fn load_run(
     shared: &OpenLog,
     first: u64,
     run: &[Location],
-    entries: &mut Vec<Entry>,
+    entries: &mut Vec<SplitEntry>,
 ) -> Result<(), ReadError> {
     let segment = run[0].segment;
     let start = u64::from(run[0].offset);
@@ -164,7 +164,7 @@ fn load_run(
         if !is_entry || (head.group, head.index) != (group.id, index) {
             return Err(corrupt(index, offset));
         }
-        entries.push(Entry { index, payload: record.slice(RECORD_HEADER_BYTES..) });
+        entries.push(Entry { index, payload: record.slice(RECORD_HEADER_BYTES..) }.into());
     }
     Ok(())
 }

@@ -7,7 +7,7 @@ use tiebeam_wire::GroupId;
 
 use super::checkpoint::{GroupCheckpoint, encode_segments};
 use crate::disk::{Disk, DiskFile};
-use crate::format::{BatchBuilder, RecordKind, SEGMENT_HEADER_BYTES, SegmentHeader, segment_name};
+use crate::format::{Batch, BatchBuilder, RecordKind, SEGMENT_HEADER_BYTES, SegmentHeader, segment_name};
 
 /// The current segment, to which the writer appends.
 #[derive(Debug)]
@@ -52,10 +52,10 @@ impl Segment {
     }
 
     /// Writes a batch at the end, followed by its padding.
-    pub(crate) fn write(&self, batch: &[u8]) -> io::Result<()> {
-        self.file.write_at(batch, self.len)?;
-        let mut at = self.len + batch.len() as u64;
-        let end = at + self.padding(batch.len() as u64);
+    pub(crate) fn write(&self, batch: &Batch) -> io::Result<()> {
+        self.file.write_parts_at(&batch.parts(), self.len)?;
+        let mut at = self.len + batch.len();
+        let end = at + self.padding(batch.len());
         // After one large write, Linux would cache the step in one piece, and count all of it as written with each
         // batch.
         while at < end {

@@ -5,7 +5,7 @@ use bytes::Bytes;
 
 use super::blob::{BLOB_LOCATION_BYTES, BlobLocation};
 use super::group::Group;
-use super::{Blob, Entry, StateSlot, WriteError};
+use super::{Blob, Entry, SplitEntry, StateSlot, WriteError};
 
 /// Called exactly once with the result of a write.
 pub(crate) type Callback = Box<dyn FnOnce(Result<(), WriteError>) + Send>;
@@ -14,7 +14,9 @@ pub(crate) type Callback = Box<dyn FnOnce(Result<(), WriteError>) + Send>;
 #[derive(Clone, Debug)]
 pub(crate) enum Change {
     Append {
-        entries: Vec<Entry>,
+        entries: Vec<SplitEntry>,
+        /// The CRC-32C of the larger bodies, by ascending index. The writer neither reads nor copies these.
+        checksums: Vec<(u64, u32)>,
         /// The blobs of some of the entries, by ascending index.
         blobs: Vec<(u64, Blob)>,
         /// Where these blobs are. Empty until they are durable.

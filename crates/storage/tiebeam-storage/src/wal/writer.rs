@@ -26,7 +26,7 @@ use super::write::{Change, Write};
 use super::writer_id::WriterId;
 use super::{OpenError, SEGMENT_BYTES_LIMIT, StateSlot, WriteError};
 use crate::disk::{Disk, is_shortage};
-use crate::format::{BatchBuilder, RecordKind};
+use crate::format::{Batch, BatchBuilder, RecordKind};
 use blob_files::BlobFiles;
 use blob_writer::{BlobThreads, BlobWriter};
 use closer::Closer;
@@ -284,19 +284,19 @@ impl Writer {
     fn write_to_current_segment(&mut self, fill: impl FnOnce(&mut BatchBuilder)) -> Result<(), WriteError> {
         let mut records = self.position().begin(std::mem::take(&mut self.buffer));
         fill(&mut records);
-        self.write_and_sync(records.finish())
+        self.write_and_sync(records.finish_shared())
     }
 
     /// Writes and syncs a batch that was encoded for the [position](Self::position).
-    fn write_and_sync(&mut self, bytes: Vec<u8>) -> Result<(), WriteError> {
-        if bytes.is_empty() {
+    fn write_and_sync(&mut self, batch: Batch) -> Result<(), WriteError> {
+        let length = batch.len();
+        if length == 0 {
             return Ok(());
         }
 
         let path = self.shared.files.path(self.current.seq);
-        let length = bytes.len() as u64;
         self.current.preallocate(length, self.shared.config.segment_bytes_max);
-        self.retry_on_shortage(|| self.current.write(&bytes).map_err(|e| WriteError::new("write", &path, e)))?;
+        self.retry_on_shortage(|| self.current.write(&batch).map_err(|e| WriteError::new("write", &path, e)))?;
 
         let before = tiebeam_world::now();
         if !tiebeam_world::mutation("acknowledge-before-sync") {
@@ -309,8 +309,8 @@ impl Writer {
         self.current.len += length;
         self.next_batch += 1;
 
-        if bytes.capacity() <= self.shared.config.batch_bytes_max.saturating_mul(BUFFER_BATCHES_MAX) {
-            self.buffer = bytes;
+        if batch.buffer.capacity() <= self.shared.config.batch_bytes_max.saturating_mul(BUFFER_BATCHES_MAX) {
+            self.buffer = batch.buffer;
         }
         Ok(())
     }
@@ -381,7 +381,7 @@ impl Writer {
             let last = state.located_last();
             match &write.change {
                 Change::Barrier | Change::Replace(_) => {}
-                Change::Append { entries, blobs, blob_locations } => {
+                Change::Append { entries, blobs, blob_locations, .. } => {
                     for ((index, _), blob) in blobs.iter().zip(blob_locations) {
                         state.blobs.insert(*index, *blob);
                         state.blob_written = Some(tiebeam_world::now());
@@ -428,7 +428,7 @@ impl Writer {
 
     /// Evicts the oldest entries until the cache is within its limit.
     fn evict(&mut self) {
-        let limit = self.shared.config.cache_bytes_max as u64;
+        let limit = self.shared.cache_limit();
         while self.shared.cached_bytes.load(Ordering::Relaxed) > limit || self.eviction_queue.len() > CACHE_STEPS_MAX {
             let Some((group, upto)) = self.eviction_queue.pop_front() else { return };
             let freed = group.lock().evict_located(upto);
@@ -486,12 +486,14 @@ fn complete_all(writes: Vec<Write>, result: &Result<(), WriteError>) {
 mod tests {
     use super::*;
     use crate::fault::MemDisk;
+    use crate::wal::directory::Directory;
     use crate::wal::{Config, Entry, GroupLog, Wal};
 
     /// Opens a log in which an entry fills a batch, and queues `count` entries. The test takes the writer's steps.
     fn open(disk: &MemDisk, count: u8) -> (GroupLog, Writer) {
         let config = Config { batch_bytes_max: 200, cache_bytes_max: 0, ..Config::new("/node") };
-        let (shared, writer, _) = Wal::load(config, Arc::new(disk.clone()), None).unwrap();
+        let disk: Arc<dyn Disk> = Arc::new(disk.clone());
+        let (shared, writer, _) = Directory::lock(config, disk).unwrap().load(0, 1, None).unwrap();
         let group = Arc::new(Group::empty(GroupId(1)));
         shared.groups().insert(group.id, Arc::clone(&group));
 

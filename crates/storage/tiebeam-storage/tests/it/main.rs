@@ -10,6 +10,7 @@ mod moments;
 mod power;
 mod real;
 mod segments;
+mod several_logs;
 mod slow_blobs;
 mod snapshots;
 mod support;

@@ -5,8 +5,8 @@ use std::thread::JoinHandle;
 
 use tiebeam_wire::GroupId;
 
-use crate::format::{BatchBuilder, RecordKind};
-use crate::wal::entry::Location;
+use crate::format::{Batch, BatchBuilder, RecordKind};
+use crate::wal::entry::{Location, SplitEntry};
 use crate::wal::write::Change;
 
 /// Where a batch begins. Its records are valid only there.
@@ -23,15 +23,15 @@ impl BatchPosition {
         BatchBuilder::new(self.segment, self.offset, self.number, buffer)
     }
 
-    /// Returns the position behind the batch `bytes` that begins here.
-    pub(super) const fn behind(self, bytes: &[u8]) -> Self {
-        Self { segment: self.segment, offset: self.offset + bytes.len() as u64, number: self.number + 1 }
+    /// Returns the position behind `batch`, which begins here.
+    pub(super) const fn behind(self, batch: &Batch) -> Self {
+        Self { segment: self.segment, offset: self.offset + batch.len(), number: self.number + 1 }
     }
 }
 
 /// The records of a batch.
 pub(super) struct EncodedBatch {
-    pub(super) bytes: Vec<u8>,
+    pub(super) bytes: Batch,
     /// The locations of its entries, in order.
     pub(super) locations: Vec<Location>,
 }
@@ -51,7 +51,7 @@ impl EncodedBatch {
         for location in &mut locations {
             location.segment = position.segment;
         }
-        Self { bytes: records.finish(), locations }
+        Self { bytes: records.finish_shared(), locations }
     }
 }
 
@@ -92,19 +92,23 @@ fn push(records: &mut BatchBuilder, group: GroupId, change: &Change, locations: 
     match change {
         // Replacements are written after this batch, because only then is it known which entries exist.
         Change::Barrier | Change::Replace(_) => {}
-        Change::Append { entries, blobs, blob_locations } => {
+        Change::Append { entries, checksums, blobs, blob_locations } => {
             let mut blobs = blobs.iter().zip(blob_locations).peekable();
+            let mut checksums = checksums.iter().peekable();
             for entry in entries {
-                let offset = match blobs.next_if(|((index, _), _)| *index == entry.index) {
-                    Some((_, blob)) => {
-                        records.push(RecordKind::EntryWithBlob, group, entry.index, &blob.encode_with(&entry.payload))
-                    }
-                    None => records.push(RecordKind::Entry, group, entry.index, &entry.payload),
+                let SplitEntry { index, head, body } = entry;
+                let offset = if let Some((_, blob)) = blobs.next_if(|((of, _), _)| of == index) {
+                    records.push(RecordKind::EntryWithBlob, group, *index, &blob.encode_with(head, body))
+                } else if let Some((_, checksum)) = checksums.next_if(|(of, _)| of == index) {
+                    records.push_shared(group, *index, head, body.clone(), *checksum)
+                } else {
+                    records.push(RecordKind::Entry, group, *index, body)
                 };
+
                 locations.push(Location {
                     segment: 0,
                     offset: u32::try_from(offset).expect("a segment and a write are at most 1 GiB each"),
-                    length: u32::try_from(entry.payload.len()).expect("a write is at most 1 GiB"),
+                    length: u32::try_from(entry.len()).expect("a write is at most 1 GiB"),
                 });
             }
         }
