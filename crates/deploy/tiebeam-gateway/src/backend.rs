@@ -13,6 +13,7 @@ use http_body_util::{BodyExt as _, LengthLimitError, Limited};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tiebeam_actor::{Addr, CallError, Dispatch, Pid};
+use tiebeam_world::shards::on_workers;
 
 use crate::exchange::{Answer, Content, ProxyRequest};
 use crate::message::{BODY_BYTES_MAX, Failure, Reply, Request, Response, end_to_end, header_map};
@@ -185,7 +186,8 @@ impl Backend {
                 Protocol::None(reason) => Err(Failure::Invalid(reason.to_string())),
                 Protocol::Http(pool) => Box::pin(send_http(pool, request)).await,
                 Protocol::Calls(call) if request.method == "POST" && request.target == "/" => {
-                    let answer = call(request.body, timeout).await?;
+                    // The call may decode and encode a user's types.
+                    let answer = on_workers("gateway.call", call(request.body, timeout)).await?;
                     if answer.len() > BODY_BYTES_MAX { Err(too_large()) } else { Ok(Response::answer(answer)) }
                 }
                 Protocol::Calls(_) => Err(Failure::Invalid(format!(

@@ -34,6 +34,7 @@ mod routes;
 mod subscription;
 #[cfg(any(test, feature = "testkit"))]
 pub mod testkit;
+mod threads;
 mod traffic;
 mod transport;
 mod tunnel;

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use http::header::{CONTENT_LENGTH, HOST, LOCATION, VIA};
 use http::uri::Authority;
 use http::{HeaderMap, HeaderValue, Method, StatusCode};
+use tiebeam_world::shards::PerShard;
 
 use self::http1::Http1Pool;
 use self::http2::Http2Pool;
@@ -28,18 +29,19 @@ pub(crate) struct Pool {
     connections: Connections,
 }
 
+/// Each thread has its own, so a request takes no lock of another thread, and wakes none.
 enum Connections {
-    Http1(Arc<Http1Pool>),
-    Http2(Http2Pool),
+    Http1(PerShard<Arc<Http1Pool>>),
+    Http2(PerShard<Http2Pool>),
 }
 
 impl Pool {
     pub(crate) fn http1(address: SocketAddr) -> Self {
-        Self::new(address, Connections::Http1(Arc::default()))
+        Self::new(address, Connections::Http1(PerShard::default()))
     }
 
     pub(crate) fn http2(address: SocketAddr) -> Self {
-        Self::new(address, Connections::Http2(Http2Pool::default()))
+        Self::new(address, Connections::Http2(PerShard::default()))
     }
 
     fn new(address: SocketAddr, connections: Connections) -> Self {
@@ -50,8 +52,10 @@ impl Pool {
     /// Sends a request, and waits for the head of its answer.
     pub(crate) async fn send(&self, request: &ProxyRequest, on_connected: OnConnected<'_>) -> Result<Answer, Failure> {
         let mut answer = match &self.connections {
-            Connections::Http1(pool) => self.send_http1(pool, request, on_connected).await?,
-            Connections::Http2(pool) => Box::pin(pool.send(self.address, self.build(request), on_connected)).await?,
+            Connections::Http1(pools) => self.send_http1(pools, request, on_connected).await?,
+            Connections::Http2(pools) => {
+                Box::pin(pools.here().send(self.address, self.build(request), on_connected)).await?
+            }
         };
         remove_hop_by_hop(&mut answer.headers);
         if answer.status != StatusCode::SWITCHING_PROTOCOLS {
@@ -78,14 +82,16 @@ impl Pool {
     /// other requests the connection is checked first.
     async fn send_http1(
         &self,
-        pool: &Arc<Http1Pool>,
+        pools: &PerShard<Arc<Http1Pool>>,
         request: &ProxyRequest,
         on_connected: OnConnected<'_>,
     ) -> Result<Answer, Failure> {
         let is_whole = request.body.whole().is_some();
         let can_repeat = is_whole && request.method.is_idempotent();
+
+        let pool = pools.here();
         let idle = if can_repeat { pool.take() } else { pool.take_checked() };
-        if let Some(connection) = idle {
+        if let Some(connection) = idle.or_else(|| pool.take_over(pools.iter())) {
             on_connected();
             match pool.send(connection, self.build(request)).await {
                 Err(Failure::Busy(_)) if is_whole => {}
@@ -98,7 +104,7 @@ impl Pool {
             );
         }
 
-        let connection = http1::Connection::new(Box::pin(connect(self.address)).await?);
+        let connection = pool.open(Box::pin(connect(self.address)).await?);
         on_connected();
         pool.send(connection, self.build(request)).await
     }

@@ -229,7 +229,7 @@ impl DeploymentClient {
                 let client = extensions.remove::<OnUpgrade>().filter(|_| request.headers.contains_key(UPGRADE));
                 let client = client.ok_or_else(|| Failure::Lost("it switched protocols without being asked".into()))?;
                 let relay = relay_upgraded(client, instance, running.take(), extensions, idle_timeout);
-                drop(tiebeam_world::spawn("gateway.upgraded", relay));
+                drop(tiebeam_world::shards::spawn_here("gateway.upgraded", Box::pin(relay)));
                 Body::empty()
             }
         };

@@ -43,11 +43,11 @@ pub(crate) async fn receive_answer(tunnel: Tunnel, body: &Upload) -> Result<Answ
     if message == Message::Continue {
         let sender = tunnel.clone();
         let body = Body::new(body.begin());
-        let task = tiebeam_world::spawn("gateway.upload", async move {
+        let send = async move {
             // The reader of the answer gets the same error.
             let _ = send_body(&sender, body, None).await;
-        });
-        upload = Some(task.into_guard());
+        };
+        upload = Some(tiebeam_world::shards::spawn_here("gateway.upload", Box::pin(send)).into_guard());
         message = tunnel.receive().await?;
     }
 

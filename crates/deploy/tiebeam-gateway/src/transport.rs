@@ -23,6 +23,7 @@ use crate::message::{Call, Failure, Reply, Request, VERSION};
 use crate::meter::RunningCall;
 use crate::remote;
 use crate::subscription::may_stay_open;
+use crate::threads::ProxyThreads;
 use crate::tunnel::{Open, RequestHead, Tunnel, Tunnels};
 
 /// The maximum number of calls from this node to another; further calls wait. It is two thirds of what a connection
@@ -168,10 +169,11 @@ fn serve_confined_calls(cluster: &Cluster, endpoints: Endpoints) {
 
 /// Begins to serve the tunnels that other nodes open, each in a task.
 fn serve_tunnels(cluster: &Cluster, tunnels: Tunnels, endpoints: Endpoints) {
+    let threads = ProxyThreads::default();
     let handler = move |peer: &Peer, frame: Bytes| {
         if let Some((tunnel, open)) = tunnels.receive(peer, &frame) {
             let serving = remote::serve(endpoints.clone(), tunnel, open, peer.trust());
-            drop(tiebeam_world::spawn("gateway.tunnel", serving.boxed()));
+            threads.spawn("gateway.tunnel", serving.boxed());
         }
     };
     cluster.serve_frames(Service::GATEWAY, handler);

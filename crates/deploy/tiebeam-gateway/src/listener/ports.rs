@@ -21,6 +21,7 @@ use super::connections::Slot;
 use super::sockets;
 use super::state::{Phase, State};
 use super::table::{Service, Table};
+use crate::threads::ProxyThreads;
 
 /// How often a port that is taken is tried again.
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
@@ -157,6 +158,7 @@ impl OpenPorts {
 }
 
 async fn accept(state: Arc<State>, port: u16, listener: TcpListener) {
+    let threads = ProxyThreads::default();
     while let Some((client, from)) = sockets::accept(&state, &listener).await {
         // TCP has no other refusal than to close the connection.
         let Some(service) = state.table().and_then(|table| table.ports.get(&port).cloned()) else {
@@ -178,7 +180,7 @@ async fn accept(state: Arc<State>, port: u16, listener: TcpListener) {
 
         slot.connection.become_tunnel(call);
         let span = tracing::debug_span!("connection", address = %from);
-        drop(tiebeam_world::spawn("listener.tcp", relay_until_cut(service, client, slot).instrument(span)));
+        threads.serve("listener.tcp", client, |client| relay_until_cut(service, client, slot).instrument(span));
     }
 }
 

@@ -26,6 +26,7 @@ use super::requests::{self, Session};
 use super::sockets::{self, ClientStream, HttpSocket, Stream};
 use super::state::State;
 use crate::headers::HEADERS_MAX;
+use crate::threads::ProxyThreads;
 
 /// The largest head of a request. It also bounds the buffers of a connection.
 const HEAD_BYTES_MAX: u32 = 64 * 1024;
@@ -68,14 +69,13 @@ pub(super) async fn serve(state: Arc<State>, socket: HttpSocket) {
 
     let server = Arc::new(Server { state, address: socket.address, tls: socket.tls, http });
     let refusals = Refusals::new(REFUSALS_MAX);
+    let threads = ProxyThreads::default();
     while let Some((stream, from)) = sockets::accept(&server.state, &socket.listener).await {
         let server = Arc::clone(&server);
         if let Some(slot) = server.state.connections.admit() {
             let span = tracing::debug_span!("connection", address = %from);
-            drop(tiebeam_world::spawn(
-                "listener.connection",
-                server.serve(stream, from, slot).instrument(span).boxed(),
-            ));
+            let serve = move |stream| server.serve(stream, from, slot).instrument(span).boxed();
+            threads.serve("listener.connection", stream, serve);
         } else {
             tracing::debug!(%from, "connection to services refused: all others are in use");
             refusals.spawn("listener.refusal", async move {

@@ -28,6 +28,7 @@ use crate::byte_stream::ByteStream;
 use crate::exchange::{Answer, Content};
 use crate::headers::HEADERS_MAX;
 use crate::message::Failure;
+use crate::threads::adopt;
 use crate::upload::Upload;
 
 /// How long a connection stays open without a request. Servers such as gunicorn close theirs after two seconds, and a
@@ -38,9 +39,13 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(1);
 /// status 502.
 const BUFFER_BYTES_MAX: usize = 128 * 1024;
 
-/// The idle connections to an instance.
+/// The connections of one thread to an instance.
 #[derive(Default)]
-pub(super) struct Http1Pool(Mutex<Idle>);
+pub(super) struct Http1Pool {
+    idle: Mutex<Idle>,
+    /// Each connection has a clone, whether it is idle or not.
+    members: Arc<()>,
+}
 
 #[derive(Default)]
 struct Idle {
@@ -54,6 +59,7 @@ pub(super) struct Connection {
     sender: http1::SendRequest<Upload>,
     /// `None` after HTTP has ended on the socket.
     driver: Option<Box<http1::Connection<TokioIo<RequestSocket>, Upload>>>,
+    _member: Arc<()>,
 }
 
 /// The body of an answer. Dropping it after its end returns the connection to the pool; before, it closes it.
@@ -67,7 +73,7 @@ impl Http1Pool {
     /// Takes a connection that isn't known to be closed.
     pub(super) fn take(&self) -> Option<Connection> {
         loop {
-            let (expiry, mut connection) = lock(&self.0).connections.pop()?;
+            let (expiry, mut connection) = lock(&self.idle).connections.pop()?;
             // This also removes the waker of the previous caller.
             connection.drive(&mut Context::from_waker(Waker::noop()));
             if connection.sender.is_ready() && tiebeam_world::now() < expiry {
@@ -78,12 +84,31 @@ impl Http1Pool {
 
     /// Takes a connection that is open now, at the price of a system call.
     pub(super) fn take_checked(&self) -> Option<Connection> {
+        Some(self.open(self.take_open_socket()?))
+    }
+
+    /// Takes an idle connection from one of the `pools` of other threads, if this one has no connection at all. A
+    /// server that serves one connection at a time would leave a second one waiting until the first has expired.
+    pub(super) fn take_over<'a>(&self, mut pools: impl Iterator<Item = &'a Arc<Self>>) -> Option<Connection> {
+        if Arc::strong_count(&self.members) > 1 {
+            return None;
+        }
+        let stream = pools.find_map(|pool| pool.take_open_socket())?;
+        Some(self.open(adopt(stream).ok()?))
+    }
+
+    fn take_open_socket(&self) -> Option<TcpStream> {
         loop {
             let RequestSocket(stream) = self.take()?.driver?.into_parts().io.into_inner();
             if is_idle(&stream) {
-                return Some(Connection::new(stream));
+                return Some(stream);
             }
         }
+    }
+
+    /// Begins HTTP on a socket that this thread watches.
+    pub(super) fn open(&self, stream: TcpStream) -> Connection {
+        Connection::new(stream, Arc::clone(&self.members))
     }
 
     /// Sends a request, and waits for the head of its answer.
@@ -121,7 +146,7 @@ impl Http1Pool {
 
     fn put(self: &Arc<Self>, connection: Connection) {
         let expiry = tiebeam_world::now() + IDLE_TIMEOUT;
-        let mut idle = lock(&self.0);
+        let mut idle = lock(&self.idle);
         idle.connections.push((expiry, connection));
         let was_watched = std::mem::replace(&mut idle.is_watched, true);
         drop(idle);
@@ -145,7 +170,7 @@ async fn close_expired(pool: Weak<Http1Pool>) {
         tiebeam_world::sleep(IDLE_TIMEOUT / 4).await;
         let Some(pool) = pool.upgrade() else { return };
         let now = tiebeam_world::now();
-        let mut idle = lock(&pool.0);
+        let mut idle = lock(&pool.idle);
         idle.connections.retain(|(expiry, _)| now < *expiry);
         if idle.connections.is_empty() {
             idle.is_watched = false;
@@ -155,7 +180,7 @@ async fn close_expired(pool: Weak<Http1Pool>) {
 }
 
 impl Connection {
-    pub(super) fn new(stream: TcpStream) -> Self {
+    fn new(stream: TcpStream, member: Arc<()>) -> Self {
         let socket = TokioIo::new(RequestSocket(stream));
         let handshake = http1::Builder::new()
             .max_buf_size(BUFFER_BYTES_MAX)
@@ -166,7 +191,7 @@ impl Connection {
             .handshake(socket)
             .now_or_never();
         let (sender, driver) = handshake.and_then(Result::ok).expect("HTTP/1 exchanges nothing before a request");
-        Self { sender, driver: Some(Box::new(driver)) }
+        Self { sender, driver: Some(Box::new(driver)), _member: member }
     }
 
     /// Reads and writes as far as possible. Returns the socket when HTTP ends on it; the head or the body has the

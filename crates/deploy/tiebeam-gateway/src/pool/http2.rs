@@ -12,6 +12,7 @@ use http_body_util::BodyExt as _;
 use hyper::client::conn::http2::{Builder, SendRequest};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use tiebeam_world::error_chain;
+use tiebeam_world::shards::spawn_here;
 use tokio::sync::Mutex;
 
 use super::socket::connect;
@@ -27,7 +28,7 @@ const STREAMS_MAX: u32 = 100;
 /// The window of one answer. That of a connection holds all of them, so that stalled clients don't stop the others.
 const WINDOW_BYTES: u32 = 256 * 1024;
 
-/// The connections to an instance. Each running request holds a reference to its own.
+/// The connections of one thread to an instance. Each running request holds a reference to its own.
 #[derive(Default)]
 pub(super) struct Http2Pool(Mutex<Vec<Arc<SendRequest<Upload>>>>);
 
@@ -77,7 +78,7 @@ impl Http2Pool {
         let (sender, driver) = builder.handshake::<_, Upload>(socket).await.map_err(|error| {
             Failure::Unreachable(format!("{address} can't be connected with HTTP/2: {}", error_chain(&error)))
         })?;
-        drop(tiebeam_world::spawn("gateway.http2", driver));
+        drop(spawn_here("gateway.http2", Box::pin(driver)));
         let connection = Arc::new(sender);
         connections.push(Arc::clone(&connection));
         Ok(connection)

@@ -4,17 +4,15 @@ use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
 use std::future::poll_fn;
 use std::io;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Waker};
 
 use bytes::{BufMut as _, Bytes};
-use futures::StreamExt as _;
-use futures::future::BoxFuture;
-use futures::stream::FuturesUnordered;
 use tiebeam_net::{Features, Lane, LaneSender, Peer, Reason, Service};
 use tiebeam_wire::codec;
 use tiebeam_world::lock;
+use tiebeam_world::shards::spawn_here;
 use tokio::sync::{Notify, Semaphore};
 
 use super::backlog::Backlog;
@@ -66,7 +64,8 @@ struct Multiplexer {
     /// Orders the senders that wait for room in the lane.
     turn: tokio::sync::Mutex<()>,
     backlog: Backlog,
-    queued: Notify,
+    /// Whether a task is about to send the queued frames.
+    is_flush_due: Arc<AtomicBool>,
     growth_budget: Arc<Semaphore>,
 }
 
@@ -144,7 +143,7 @@ impl Tunnels {
             open: Mutex::new(Some(BTreeMap::new())),
             turn: tokio::sync::Mutex::default(),
             backlog: Backlog::new(peer.agreed().features.contains(Features::CLUSTER_VERSION_5)),
-            queued: Notify::new(),
+            is_flush_due: Arc::default(),
             growth_budget: Arc::clone(&self.growth_budget),
         });
 
@@ -160,20 +159,23 @@ impl Tunnels {
     }
 }
 
+/// Flushes a lane when it is dropped, also with a runtime that ends before it has run the task.
+struct Flush {
+    lane: LaneSender,
+    is_due: Arc<AtomicBool>,
+}
+
+impl Drop for Flush {
+    fn drop(&mut self) {
+        self.is_due.swap(false, Ordering::AcqRel);
+        self.lane.flush();
+    }
+}
+
 impl Multiplexer {
-    /// Sends the queued frames until the connection ends, and then ends all tunnels.
+    /// Waits until the connection ends, and then ends all tunnels.
     async fn run(&self) {
-        let flush = async {
-            loop {
-                self.queued.notified().await;
-                // Tasks that are ready add their frames first, so that one packet carries many.
-                tokio::task::yield_now().await;
-                self.lane.flush();
-            }
-        };
-        // Unlike `select!`, this polls only the future that was woken. Polling the connection takes its lock.
-        let parts: [BoxFuture<'_, ()>; 2] = [Box::pin(flush), Box::pin(self.peer.drained())];
-        FuturesUnordered::from_iter(parts).next().await;
+        self.peer.drained().await;
 
         self.backlog.end();
         let open = lock(&self.open).take().unwrap_or_default();
@@ -216,8 +218,26 @@ impl Multiplexer {
             codec::encode_into(VERSION, &frame, &mut buffer.writer());
         });
 
-        self.queued.notify_one();
+        self.flush_soon();
         queued.map(drop).map_err(|_| TunnelError::Lost)
+    }
+
+    /// Sends the queued frames from this thread, after its other tasks have added theirs. So one packet carries many.
+    fn flush_soon(&self) {
+        // A tunnel may be dropped after its runtime.
+        if tokio::runtime::Handle::try_current().is_err() {
+            return self.lane.flush();
+        }
+        if self.is_flush_due.swap(true, Ordering::AcqRel) {
+            return;
+        }
+
+        let flush = Flush { lane: self.lane.clone(), is_due: Arc::clone(&self.is_flush_due) };
+        let later = async move {
+            tokio::task::yield_now().await;
+            drop(flush);
+        };
+        drop(spawn_here("gateway.flush", Box::pin(later)));
     }
 
     /// Returns whether a sender needs no turn. It doesn't ask for the path's size, which takes the connection's lock.

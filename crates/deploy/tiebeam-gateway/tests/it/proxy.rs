@@ -509,3 +509,39 @@ async fn redirect_loses_the_port_of_the_instance() {
         assert_eq!(response.unwrap().headers()["location"], expected);
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn busy_threads_keep_their_own_connections_and_a_thread_without_any_takes_an_idle_one() {
+    let (pair, server) = Pair::with_socket().await;
+    let [client, _] = pair.clients();
+    let shards = tiebeam_world::shards::Shards::of_kind("proxy");
+    let get = |shard, target: &'static str| {
+        let client = client.clone();
+        shards.spawn(
+            shard,
+            "test.request",
+            Box::pin(async move { bytes(client.proxy(request("GET", target, ())).await).await }),
+        )
+    };
+    let answer_on = async |socket: &mut TcpStream, target: &str| {
+        assert!(read_until(socket, "\r\n\r\n").await.starts_with(&format!("GET {target} ")));
+        socket.write_all(EMPTY.as_bytes()).await.unwrap();
+    };
+
+    // A server that takes one connection at a time is enough for one request at a time.
+    let (answered, (mut first, _)) = tokio::join!(get(0, "/"), answer(&server, EMPTY));
+    answered.unwrap();
+    let (answered, ()) = tokio::join!(get(1, "/moved"), answer_on(&mut first, "/moved"));
+    answered.unwrap();
+
+    let running = get(1, "/running");
+    read_until(&mut first, "\r\n\r\n").await;
+    let (answered, (mut second, _)) = tokio::join!(get(0, "/"), answer(&server, EMPTY));
+    answered.unwrap();
+    first.write_all(EMPTY.as_bytes()).await.unwrap();
+    running.await.unwrap();
+
+    // One pool for all threads would take the connection that was used last.
+    let (answered, ()) = tokio::join!(get(0, "/own"), answer_on(&mut second, "/own"));
+    answered.unwrap();
+}
