@@ -31,7 +31,7 @@ impl Release {
     /// Runs the first of `jobs`, and returns their outcomes. There are none if the release has no memory left.
     pub async fn run_jobs(&self, jobs: Vec<Job>) -> Vec<Outcome> {
         let began = now();
-        let mut sandbox = None;
+        let mut sandbox = self.idle.take();
         let mut outcomes = Vec::new();
         let mut bytes = 0;
         for job in jobs {
@@ -42,6 +42,10 @@ impl Release {
                 break;
             }
         }
+
+        if let Some(sandbox) = sandbox {
+            self.idle.put(sandbox);
+        }
         outcomes
     }
 
@@ -50,6 +54,7 @@ impl Release {
     async fn run_job(&self, idle: &mut Option<Sandbox>, mut job: Job) -> Option<(Outcome, usize)> {
         let mut is_repeated = false;
         let trap = loop {
+            let is_reused = idle.is_some();
             let mut sandbox = match idle.take() {
                 Some(sandbox) => sandbox,
                 None => self
@@ -63,6 +68,8 @@ impl Release {
                     *idle = Some(sandbox);
                     return Some(outcome);
                 }
+                // Earlier jobs may have left the memory that this one lacks.
+                Err(_) if is_reused && sandbox.has_exceeded_memory() => continue,
                 Err(trap) if trap.input == 0 || job.inputs.len() <= 1 => break trap,
                 // The inputs before it have their results, and the next job begins with it.
                 Err(trap) if !is_repeated && trap.input < job.inputs.len() => job.inputs.truncate(trap.input),

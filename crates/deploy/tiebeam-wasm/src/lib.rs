@@ -19,6 +19,7 @@ mod durable;
 mod engine;
 mod error;
 mod group;
+mod idle_sandboxes;
 mod members;
 mod module;
 mod release;

@@ -10,6 +10,7 @@ use tiebeam_world::lock;
 
 use crate::abi::{Answer, ClusterRequest, Description, Event, Request, Returned, answer};
 use crate::error::{Denied, LoadError, SandboxError, UpgradeError, UpgradeFailure};
+use crate::idle_sandboxes::IdleSandboxes;
 use crate::module::{InvalidModule, Module};
 use crate::sandbox::{Limits, Sandbox, Serve, text};
 
@@ -37,6 +38,7 @@ pub struct Release {
     pub(crate) limits: Arc<Limits>,
     pub(crate) grants: Grants,
     pub(crate) environment: Arc<dyn Environment>,
+    pub(crate) idle: Arc<IdleSandboxes>,
     crashes: Mutex<(u64, String)>,
 }
 
@@ -50,7 +52,8 @@ impl Release {
         spec: &ModuleSpec,
         environment: Arc<dyn Environment>,
     ) -> Result<Arc<Self>, InvalidModule> {
-        let limits = Arc::new(Limits::of(spec));
+        let idle = Arc::default();
+        let limits = Arc::new(Limits::of(spec, &idle));
         let grants = spec.allow.clone();
         let mut release = Self {
             module,
@@ -58,6 +61,7 @@ impl Release {
             limits,
             grants,
             environment,
+            idle,
             crashes: Mutex::default(),
         };
         release.description = Box::pin(release.describe()).await.map_err(InvalidModule)?;
@@ -127,7 +131,12 @@ impl Release {
     }
 
     pub(crate) async fn sandbox(&self, spare: usize) -> Result<Sandbox, SandboxError> {
-        Sandbox::new((self.module.engine, &self.module.code), &self.limits, spare).await
+        loop {
+            match Sandbox::new((self.module.engine, &self.module.code), &self.limits, spare).await {
+                Err(error) if self.idle.clear() => tracing::debug!(%error, "idle sandboxes make room for a new one"),
+                made => return made,
+            }
+        }
     }
 
     /// Returns a sandbox whose first pages are in memory, so that an actor doesn't pause for them.

@@ -6,7 +6,7 @@
 use std::future::poll_fn;
 use std::pin::pin;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, Weak};
 use std::task::Poll;
 
 use futures::future::BoxFuture;
@@ -20,6 +20,7 @@ use wasmtime::{
 use crate::abi::{Answer, ENTRY, Event, IMPORTS, Request, Returned};
 use crate::engine::{Engine, SANDBOXES};
 use crate::error::SandboxError;
+use crate::idle_sandboxes::IdleSandboxes;
 
 /// The largest head of a request.
 const HEAD_BYTES_MAX: usize = 128 * 1024;
@@ -44,6 +45,8 @@ pub(crate) struct Limits {
     total_memory: Memory,
     pub(crate) timeout: TimeSpan,
     pub(crate) used_bytes: AtomicU64,
+    /// They are freed before a running one lacks memory. The release owns them.
+    idle: Weak<IdleSandboxes>,
 }
 
 pub(crate) struct Sandbox {
@@ -67,6 +70,8 @@ pub(crate) struct State {
     next_limits: Option<Arc<Limits>>,
     /// Its part of `limits.used_bytes`.
     bytes: u64,
+    /// Whether it has asked for more than one sandbox may have.
+    has_exceeded_memory: bool,
 }
 
 /// A request on its way out of the module, or its answer on the way back.
@@ -79,12 +84,13 @@ struct Exchange {
 }
 
 impl Limits {
-    pub(crate) const fn of(spec: &ModuleSpec) -> Self {
+    pub(crate) fn of(spec: &ModuleSpec, idle: &Arc<IdleSandboxes>) -> Self {
         Self {
             memory: spec.memory,
             total_memory: spec.total_memory,
             timeout: spec.timeout,
             used_bytes: AtomicU64::new(0),
+            idle: Arc::downgrade(idle),
         }
     }
 }
@@ -110,6 +116,7 @@ impl Sandbox {
             limits: Arc::clone(limits),
             next_limits: None,
             bytes: 0,
+            has_exceeded_memory: false,
         };
 
         if others + spare >= engine.sandboxes_max {
@@ -208,6 +215,17 @@ impl Sandbox {
         }
     }
 
+    /// Returns whether it has at most a quarter of the memory that it may have, and so do all sandboxes of its release.
+    /// Memory never shrinks, so a module that leaks is replaced long before a call fails for that.
+    pub(crate) fn is_far_from_its_limits(&self) -> bool {
+        let State { limits, bytes, .. } = self.store.data();
+        *bytes <= limits.memory.bytes / 4 && limits.used_bytes.load(Ordering::Relaxed) <= limits.total_memory.bytes / 4
+    }
+
+    pub(crate) fn has_exceeded_memory(&self) -> bool {
+        self.store.data().has_exceeded_memory
+    }
+
     /// Returns what the module has written last.
     pub(crate) fn take_output(&mut self) -> Vec<u8> {
         std::mem::take(&mut self.store.data_mut().output)
@@ -258,13 +276,16 @@ impl State {
         let total_memory = own.total_memory.max(next.total_memory);
 
         if self.bytes + bytes > memory.bytes + OVERHEAD_BYTES {
+            self.has_exceeded_memory = true;
             bail!("an actor needs more memory than {memory}; see module.memory");
         }
 
         let add =
             |used: u64| Some(used + bytes).filter(|used| *used <= total_memory.bytes.saturating_add(OVERHEAD_BYTES));
-        if own.used_bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add).is_err() {
-            bail!("the actors of its instance need more memory than {total_memory}; see module.total_memory");
+        while own.used_bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add).is_err() {
+            if !own.idle.upgrade().is_some_and(|idle| idle.clear()) {
+                bail!("the actors of its instance need more memory than {total_memory}; see module.total_memory");
+            }
         }
         self.bytes += bytes;
         Ok(true)

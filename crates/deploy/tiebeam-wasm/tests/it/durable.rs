@@ -12,12 +12,14 @@ use crate::site::Site;
 async fn run(output: Vec<u8>, traps: bool) -> (Outcome, u64) {
     let site = Site::new(json!({ "allow": { "durable": ["account"] } }));
     let release = site.release(Counter { durable: Some((output, traps)), ..Counter::default() }).await;
+    (release.run_jobs(vec![job()]).await.remove(0), release.crashes().0)
+}
+
+fn job() -> Job {
     let input = Input { method: "pay".to_owned(), arguments: "{}".to_owned(), origin: Origin::Typed };
     let actor = ActorId::new("account", "ada");
     let inputs = vec![input; 2];
-    let job =
-        Job { actor, now_ms: 0, snapshot: None, event_count: 0, events: vec![], inputs, pages: vec![], full: vec![] };
-    (release.run_jobs(vec![job]).await.remove(0), release.crashes().0)
+    Job { actor, now_ms: 0, snapshot: None, event_count: 0, events: vec![], inputs, pages: vec![], full: vec![] }
 }
 
 fn sends_to(kind: &str) -> Outcome {
@@ -57,4 +59,28 @@ async fn trap_means_what_the_module_has_reported_last() {
     assert_eq!(trap(0, Progress::Interrupted(rows)).await, (expected, 0));
     let (outcome, crashes) = trap(0, Progress::Loading(0)).await;
     assert!(matches!(outcome.obstacle, Some(Obstacle::Mismatch(Mismatch::Data(_)))) && crashes == 1, "{outcome:?}");
+}
+
+/// Returns the memory that a release holds after each of three jobs.
+async fn memory_between_jobs(traps: bool, total_memory: &str) -> Vec<u64> {
+    let site =
+        Site::new(json!({ "allow": { "durable": ["account"] }, "total_memory": total_memory, "memory": total_memory }));
+    let output = codec::encode(1, &sends_to("account"));
+    let release = site.release(Counter { durable: Some((output, traps)), ..Counter::default() }).await;
+
+    let mut memory = Vec::new();
+    for _ in 0..3 {
+        assert_eq!(release.run_jobs(vec![job()]).await.len(), 1);
+        memory.push(release.memory_bytes());
+    }
+    memory
+}
+
+#[tokio::test]
+async fn jobs_share_one_instance_unless_it_has_trapped_or_memory_is_scarce() {
+    let kept = memory_between_jobs(false, "64MiB").await;
+    assert!(kept[0] > 0 && kept == [kept[0]; 3], "{kept:?}");
+
+    assert_eq!(memory_between_jobs(true, "64MiB").await, [0; 3]);
+    assert_eq!(memory_between_jobs(false, &format!("{}KiB", 2 * kept[0] / 1024)).await, [0; 3]);
 }
