@@ -49,6 +49,8 @@ use tiebeam_wire::codec;
 
 pub use config::{Config, Stats};
 pub use errors::{EventError, UpdateError};
+#[doc(hidden)]
+pub use message::is_digest;
 pub use message::{MESSAGE_VERSION, ShardId};
 
 use crate::replica::mix;

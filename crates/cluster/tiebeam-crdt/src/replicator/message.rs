@@ -67,3 +67,22 @@ impl<K, V> Message<K, V> {
         }
     }
 }
+
+/// Returns whether an encoded message only compares shards, as replicators do periodically.
+#[must_use]
+pub fn is_digest(message: &[u8]) -> bool {
+    const DIGEST_VARIANT: u8 = 1;
+    message.starts_with(&[MESSAGE_VERSION, DIGEST_VARIANT])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_digests_are_recognised_as_such() {
+        let encode = |message: Message<u8, crate::Enabled>| tiebeam_wire::codec::encode(MESSAGE_VERSION, &message);
+        let messages = [Message::Deltas(vec![]), Message::Digest(vec![1]), Message::Forward(vec![])];
+        assert_eq!(messages.map(|message| is_digest(&encode(message))), [false, true, false]);
+    }
+}

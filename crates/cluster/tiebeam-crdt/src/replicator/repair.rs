@@ -56,7 +56,13 @@ where
         let spread = self.config.digest_interval_max.saturating_sub(self.config.digest_interval_min);
         let nanos = (u128::from(self.next_random()) * spread.as_nanos()) >> 64;
         let extra = Duration::from_nanos(u64::try_from(nanos).unwrap_or(0));
-        self.digest_due = now + self.config.digest_interval_min + extra;
+        let earliest = now + self.config.digest_interval_min;
+
+        // The replicators of a node use the same few moments, so that their digests share wake-ups and datagrams.
+        let step_nanos = u64::try_from(spread.as_nanos() / 2).unwrap_or(u64::MAX).max(1);
+        let chosen_nanos = (earliest + extra).nanos / step_nanos * step_nanos;
+        self.digest_due =
+            Instant { nanos: chosen_nanos.max(earliest.nanos.div_ceil(step_nanos).saturating_mul(step_nanos)) };
     }
 
     pub(super) fn send_digest(&mut self, peers: &[ReplicaId]) {
