@@ -347,7 +347,7 @@ fn push_injector(process: Runnable) {
 }
 
 fn start(hooks: Box<dyn Hooks>) -> Arc<Shared> {
-    let count = tokio::runtime::Handle::current().metrics().num_workers().max(1);
+    let count = tiebeam_world::shards::main_runtime().metrics().num_workers().max(1);
     let queues: Vec<Queue<Runnable>> = (0..count).map(|_| Queue::new_fifo()).collect();
 
     let handle = |queue: &Queue<Runnable>| WorkerHandle {

@@ -5,10 +5,10 @@ mod departures;
 pub(crate) mod events;
 mod exclusions;
 mod first_epoch;
-mod frames;
+pub(crate) mod frames;
 mod incarnations;
 mod links;
-mod tiers;
+pub(crate) mod tiers;
 mod version;
 mod voters;
 
@@ -66,6 +66,7 @@ use crate::node_info::{LocalNodeInfo, Readiness, ZONE_BYTES_MAX};
 use crate::quorum::{QuorumEvents, QuorumState, QuorumStatus, VotersReached};
 use crate::reach::schema::ReachSchema;
 use crate::registries::{Registries, SyncFanout};
+use crate::request_placement::RequestPlacers;
 use crate::router::LaneRouter;
 use crate::seed::lookup::{self, SeedAddresses};
 use crate::{advertise, gossip, mesh, monitor, node_info, quorum, reach, request};
@@ -748,14 +749,9 @@ impl Node {
         for (address, expected) in lookup::addresses(&config).filter(|(address, _)| *address != me.address) {
             dialler.configure(now, address, expected);
         }
-        let config = Config { lease_time: config.lease_time.max(LEASE_TIME_MIN), ..config };
+        config.lease_time = config.lease_time.max(LEASE_TIME_MIN);
 
-        let connects_to_cores_only = me.role == Role::Edge && config.edges == EdgeTopology::CoresOnly;
-        let sync_fanout = if connects_to_cores_only { SyncFanout::One } else { SyncFanout::Default };
-        let registries = Registries::new(ReplicaId::new(me.node, me.incarnation), sync_fanout);
-        if endpoint.trust() == tiebeam_net::Trust::Confined {
-            registries.restrict();
-        }
+        let registries = new_registries(&config, &me, &endpoint);
         let voters = VotersCell::new(config.voters.clone());
         let quorum = QuorumState::new(&config.quorum);
         let info = LocalNodeInfo::new(&config.program_version, &config.zone);
@@ -771,6 +767,7 @@ impl Node {
             endpoint,
             system,
             handlers: RwLock::default(),
+            request_placers: RequestPlacers::default(),
             client_refusal: RwLock::default(),
             frame_handlers: RwLock::default(),
             confinement: Confinement::default(),
@@ -805,4 +802,15 @@ impl Node {
             clones: Mutex::default(),
         }
     }
+}
+
+fn new_registries(config: &Config, me: &Member, endpoint: &Endpoint) -> Registries {
+    let connects_to_cores_only = me.role == Role::Edge && config.edges == EdgeTopology::CoresOnly;
+    let sync_fanout = if connects_to_cores_only { SyncFanout::One } else { SyncFanout::Default };
+
+    let registries = Registries::new(ReplicaId::new(me.node, me.incarnation), sync_fanout);
+    if endpoint.trust() == tiebeam_net::Trust::Confined {
+        registries.restrict();
+    }
+    registries
 }

@@ -55,7 +55,7 @@ impl NodeContext for Node {
     }
 
     fn send_to_registry(&self, to: ReplicaId, lane: u8, frame: Bytes) -> bool {
-        self.send_to_registry(to, lane, frame)
+        self.send_to_replicator(to, lane, frame)
     }
 
     fn multicast(&self, to: Vec<ReplicaId>, from: Pid, message: &Multicast) -> usize {

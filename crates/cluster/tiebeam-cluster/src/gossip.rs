@@ -157,6 +157,7 @@ impl Socket for LaneSocket {
             return Ok(());
         }
 
+        let is_quiet = node.view().is_quiet();
         let sessions = node.sessions();
         let addressed = sessions.values().find(|session| session.peer.address() == to);
         // A response goes to the sender of the message, which has a session. Any other address is an unconnected seed,
@@ -168,8 +169,13 @@ impl Socket for LaneSocket {
         });
 
         if let Some(session) = session {
+            let frame = message.serialize_to_vec();
             // If the connection is lost, gossip continues with other nodes.
-            let _ = session.gossip_lane.send(message.serialize_to_vec().into());
+            let _ = if is_quiet {
+                session.gossip_lane.send_with_next(&frame)
+            } else {
+                session.gossip_lane.send(frame.into())
+            };
         }
         Ok(())
     }
@@ -198,12 +204,8 @@ impl Socket for LaneSocket {
 
 /// Returns whether this node sends the gossip message that chitchat has scheduled.
 fn should_gossip(node: &Node) -> bool {
-    let (members, changed_at) = {
-        let view = node.view();
-        (view.known.len(), view.changed_at)
-    };
-    let is_quiet = tiebeam_world::now().since(changed_at) > QUIET_AFTER;
-    tiebeam_world::random().is_multiple_of(rounds_per_message(members, is_quiet))
+    let view = node.view();
+    tiebeam_world::random().is_multiple_of(rounds_per_message(view.known.len(), view.is_quiet()))
 }
 
 /// Returns how many scheduled messages there are for each one that is sent. Up to [`FULL_RATE_MEMBERS_MAX`] members,
@@ -215,10 +217,6 @@ fn rounds_per_message(members: usize, is_quiet: bool) -> u64 {
 
 /// The largest number of members at which every scheduled message is sent.
 const FULL_RATE_MEMBERS_MAX: u64 = 16;
-
-/// How long gossip runs at the full rate after the last membership change: 15 rounds. A node that learns something in
-/// them starts its own period.
-const QUIET_AFTER: Duration = Duration::from_secs(3);
 
 /// While membership is stable, one of this many scheduled messages is sent. These messages join two parts of a cluster
 /// that never knew each other.

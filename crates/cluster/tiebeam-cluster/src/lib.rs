@@ -60,6 +60,7 @@ mod reach;
 mod registries;
 mod removal;
 mod request;
+mod request_placement;
 mod router;
 mod seed;
 #[cfg(feature = "testkit")]
@@ -81,6 +82,10 @@ pub mod virtual_actors;
 
 #[doc(hidden)]
 pub use cluster::confined::{CheckedRequestError, ConfinedEdges};
+#[doc(hidden)]
+pub use cluster::frames::place_requests;
+#[doc(hidden)]
+pub use cluster::tiers::workflow_partitions;
 pub use cluster::{Cluster, MemberEvents, StartError};
 pub use config::{Config, EdgeTopology};
 #[doc(hidden)]
@@ -100,6 +105,8 @@ pub use node_info::{
 pub use presence::Presence;
 pub use pubsub::PubSub;
 pub use quorum::{QuorumConfig, QuorumEvents, QuorumStatus, VotersReached};
+#[doc(hidden)]
+pub use request_placement::RequestPlacer;
 pub use rpc::Rpc;
 pub use seed::{NODE_PORT, ParseSeedError, SEED_ADDRESSES_MAX, SEED_FILE_BYTES_MAX, Seed};
 pub use services::Services;

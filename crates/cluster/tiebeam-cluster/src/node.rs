@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::ops::Deref;
 use std::sync::atomic::{AtomicU32, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::time::Duration;
 
 use bytes::Bytes;
 use tiebeam_actor::System;
@@ -38,6 +39,7 @@ use crate::node_info::{LocalNodeInfo, published};
 use crate::quorum::QuorumState;
 use crate::registries::Registries;
 use crate::removal::{Removal, Surroundings, Verdict};
+use crate::request_placement::RequestPlacers;
 
 /// A member that this node has heard of.
 #[derive(Debug)]
@@ -100,6 +102,7 @@ pub(crate) struct Node {
 
     /// The handlers of other nodes' requests.
     pub(crate) handlers: RwLock<BTreeMap<Service, RequestHandler>>,
+    pub(crate) request_placers: RequestPlacers,
     /// Why only cores may use the data of this node; none if all members and programs may.
     pub(crate) client_refusal: RwLock<Option<&'static str>>,
     /// The handlers of other nodes' frames, for services that this crate doesn't implement itself.
@@ -370,7 +373,16 @@ impl Node {
     }
 }
 
+/// How long gossip runs at the full rate after the last membership change: 15 rounds. A node that learns something in
+/// them starts its own period.
+const QUIET_AFTER: Duration = Duration::from_secs(3);
+
 impl MembershipView {
+    /// Returns whether membership is stable, so that no node waits for gossip. It then shares the datagrams of heartbeats.
+    pub(crate) fn is_quiet(&self) -> bool {
+        tiebeam_world::now().since(self.changed_at) > QUIET_AFTER
+    }
+
     /// Creates the view of a node that knows no member yet.
     pub(crate) fn new(dialler: Dialler) -> Self {
         Self {

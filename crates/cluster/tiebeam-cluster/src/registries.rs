@@ -21,8 +21,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use tiebeam_actor::Pid;
 use tiebeam_crdt::ReplicaId;
+use tiebeam_crdt::replicator::is_digest;
 use tiebeam_crdt::replicator::{Config, Event};
-use tiebeam_net::Trust;
+use tiebeam_net::{LaneSender, SendError, Trust};
 use tiebeam_registry::context::NodeContext as _;
 use tiebeam_registry::groups::{self, GroupsSchema};
 use tiebeam_registry::multicast::{MULTICAST_VERSION, Multicast};
@@ -293,6 +294,24 @@ impl Node {
 
     /// Queues a frame for one incarnation of a node on a registry's lane. Returns whether it was queued.
     pub(crate) fn send_to_registry(&self, to: ReplicaId, lane: u8, frame: Bytes) -> bool {
+        self.with_registry_lane(to, lane, |lane| lane.send(frame))
+    }
+
+    /// As [`Node::send_to_registry`], for a message of a replicator.
+    pub(crate) fn send_to_replicator(&self, to: ReplicaId, lane: u8, frame: Bytes) -> bool {
+        if is_digest(&frame) && self.view().is_quiet() {
+            self.with_registry_lane(to, lane, |lane| lane.send_with_next(&frame))
+        } else {
+            self.send_to_registry(to, lane, frame)
+        }
+    }
+
+    fn with_registry_lane(
+        &self,
+        to: ReplicaId,
+        lane: u8,
+        send: impl FnOnce(&LaneSender) -> Result<(), SendError>,
+    ) -> bool {
         let sessions = self.sessions();
         let is_for = |session: &&Arc<Session>| {
             let may_read = session.peer.trust() == Trust::Full || is_readable_when_confined(lane);
@@ -300,7 +319,7 @@ impl Node {
             session.peer.incarnation() == to.incarnation && may_read && understands
         };
         let session = sessions.get(&to.node).filter(is_for);
-        session.is_some_and(|session| session.registry_lanes[usize::from(lane)].send(frame).is_ok())
+        session.is_some_and(|session| send(&session.registry_lanes[usize::from(lane)]).is_ok())
     }
 
     /// Queues a report about the voters for an edge, confined or not. Returns whether it was queued.

@@ -11,6 +11,7 @@ use crate::DenyList;
 use crate::ca::{self, AuthorityError};
 use crate::certificate::{LeafCertificate, Serial, Validity};
 use crate::identity::{Identity, IdentityError};
+use crate::partition_count::PartitionCount;
 use crate::pem::{self, PemError};
 use crate::tier::Tier;
 use crate::version::Versions;
@@ -330,6 +331,8 @@ pub struct Config {
     pub socket_buffer_bytes: usize,
     /// The subsystems of this node's program. Default: all.
     pub tier: Tier,
+    /// Nodes with another number are refused. Default 16.
+    pub workflow_partitions: PartitionCount,
     /// Whether this edge tells its peers that it may disappear without notice. Default false.
     pub is_temporary: bool,
     /// Replaces the UDP socket, for simulation. Default: a socket is bound.
@@ -356,6 +359,7 @@ impl Config {
             requests_max: 4096,
             socket_buffer_bytes: 8 * 1024 * 1024,
             tier: Tier::Node,
+            workflow_partitions: PartitionCount::DEFAULT,
             is_temporary: false,
             datagrams: None,
         }

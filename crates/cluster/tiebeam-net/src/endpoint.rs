@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use tiebeam_wire::NodeId;
+use tiebeam_world::shards::TaskGroup;
 use tracing::Instrument as _;
 
 use self::handshake_limiter::{Admission, HandshakeLimiter, HandshakeSlot};
@@ -96,6 +97,7 @@ impl Endpoint {
     /// [`BindError`]; then nothing is left running.
     pub fn bind(config: Config) -> Result<Self, BindError> {
         let mut features = config.tier.hello_features();
+        features.0 |= config.workflow_partitions.hello_features().0;
         if config.is_temporary {
             features.0 |= crate::Features::TEMPORARY.0;
         }
@@ -117,7 +119,8 @@ impl Endpoint {
         let handshake_config = handshake_config.map_err(BindError::Credentials)?;
 
         let socket_error = |source| BindError::Socket { address: config.listen, source };
-        let socket = transport::socket(&config).map_err(socket_error)?;
+        let tasks = TaskGroup::pinned();
+        let socket = tasks.register(|| transport::socket(&config)).map_err(socket_error)?;
         let bound = socket.local_addr().map_err(socket_error)?;
         let mut address = config.advertise.unwrap_or(bound);
         if address.port() == 0 {
@@ -135,7 +138,7 @@ impl Endpoint {
             lost_after: config.idle_timeout.saturating_add(config.keep_alive_interval),
         };
         let probes = PathProbes::new(config.credentials.identity().node);
-        let quic = quic::Endpoint::new(settings, Arc::clone(&handshake_config.server), socket, silence, probes);
+        let quic = quic::Endpoint::new(settings, Arc::clone(&handshake_config.server), socket, tasks, silence, probes);
 
         let handshake_limiter = Arc::new(HandshakeLimiter::new(config.handshakes_max));
         let mut local = LocalNode::new(config, address, handshake_config, support);

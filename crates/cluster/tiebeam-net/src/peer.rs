@@ -18,6 +18,7 @@ use futures::future::BoxFuture;
 use quinn_proto::ConnectionError;
 use tiebeam_wire::{Incarnation, NodeId};
 use tiebeam_world::lock;
+use tiebeam_world::shards::TaskGroup;
 use tokio::sync::Semaphore;
 
 pub use lane_sender::LaneSender;
@@ -46,6 +47,11 @@ pub(crate) const INBOUND_BYTES_MAX: usize = 64 * 1024 * 1024;
 pub trait Handler: Send + Sync + 'static {
     /// Handles a request. Calls run concurrently. The future is dropped if the peer stops waiting or is lost.
     fn request(&self, service: Service, body: Bytes) -> BoxFuture<'static, Result<Bytes, Declined>>;
+
+    /// Returns the group whose shard handles a request and sends its response. Default: none, so the workers do.
+    fn task_group(&self, _service: Service, _body: &[u8]) -> Option<TaskGroup> {
+        None
+    }
 
     /// Handles a frame, without waiting. Frames of one lane arrive one after the other, in the order in which they
     /// were sent.

@@ -6,8 +6,12 @@
 //! receiving thread decrypts packets, decodes frames and passes them on, without a task in between. Handshakes and
 //! requests are ordinary futures.
 //!
-//! Locks are taken in this order, each for a short time: `receive` (held by one thread at a time, so that frames of a
-//! lane stay in order), a connection, a lane or the endpoint's own lock. Handlers are called with only `receive` held.
+//! One thread at a time reads the socket and finds the connection of each datagram. It also does the rest, unless the
+//! load has moved that connection to another shard (`inbox.rs`).
+//!
+//! Locks are taken in this order, each for a short time: the socket's `receiver`, a connection's inbox (so that frames
+//! of a lane stay in order), the connection, a lane or the endpoint's own lock. Handlers are called with at most the
+//! first two held.
 //!
 //! Further reading: quinn's `endpoint.rs` and `connection.rs`, whose rules for wakers and dropped handles apply here.
 
@@ -16,6 +20,7 @@ mod congestion;
 mod connection;
 mod drive;
 mod endpoint;
+mod inbox;
 mod lanes;
 mod rebinding;
 mod socket;

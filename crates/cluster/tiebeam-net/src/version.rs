@@ -135,7 +135,7 @@ impl ProtocolSupport {
     pub(crate) fn agree(self, other: Self) -> Option<AgreedProtocol> {
         let version = self.versions.common(other.versions)?;
         let about_peer = Features::LACKS_NODE.0 | Features::LACKS_DURABLE.0 | Features::TEMPORARY.0;
-        let understood = Features(self.features.0 | about_peer);
+        let understood = Features(self.features.0 | about_peer | crate::PartitionCount::BITS.0);
         Some(AgreedProtocol { version, features: understood.common(other.features) })
     }
 }

@@ -1,4 +1,4 @@
-//! Lanes for the services of higher crates.
+//! Lanes and threads for the services of higher crates.
 
 use std::sync::Arc;
 
@@ -11,10 +11,16 @@ use tiebeam_world::write_lock;
 
 use super::Cluster;
 use crate::mesh::on_demand;
+use crate::request_placement::RequestPlacer;
+
+/// Lets `placer` choose the thread for the requests of other nodes to `service`, and replaces an earlier one.
+pub fn place_requests(cluster: &Cluster, service: Service, placer: RequestPlacer) {
+    cluster.node.request_placers.set(service, placer);
+}
 
 impl Cluster {
     /// Installs the handler of the frames on the lanes of `service`, and replaces an earlier one. It must not wait,
-    /// since it runs on the thread that receives from all peers.
+    /// since it runs on a thread that receives from other peers too.
     #[doc(hidden)]
     pub fn serve_frames(&self, service: Service, handler: impl Fn(&Peer, Bytes) + Send + Sync + 'static) {
         write_lock(&self.node.frame_handlers).insert(service, Arc::new(handler));

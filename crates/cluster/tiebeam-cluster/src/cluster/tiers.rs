@@ -22,3 +22,9 @@ impl Cluster {
         cores.map(|session| session.peer.tier()).max()
     }
 }
+
+/// Returns the number of partitions of workflows and durable actors, which all connected nodes share.
+#[must_use]
+pub fn workflow_partitions(cluster: &Cluster) -> u32 {
+    cluster.node.config.net.workflow_partitions.get()
+}

@@ -11,6 +11,7 @@ use tiebeam_actor::RemoteSignal;
 use tiebeam_net::{Declined, Lane, Peer, Reason, Service, Trust};
 use tiebeam_registry::request::PeerIdentity;
 use tiebeam_world::read_lock;
+use tiebeam_world::shards::TaskGroup;
 use tiebeam_world::spans::{self, Span};
 use tokio::sync::mpsc::error::TrySendError;
 
@@ -97,6 +98,11 @@ impl tiebeam_net::Handler for InboundHandler {
             }
         }
         .boxed()
+    }
+
+    fn task_group(&self, service: Service, body: &[u8]) -> Option<TaskGroup> {
+        // The requests of a confined edge go to another handler first.
+        if self.peer.trust() == Trust::Full { self.node.request_placers.place(service, body) } else { None }
     }
 
     fn frame(&self, lane: Lane, frame: Bytes) {

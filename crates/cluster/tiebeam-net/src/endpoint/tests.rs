@@ -182,7 +182,8 @@ async fn node_of_the_previous_version_is_served_with_that_version() {
 #[tokio::test]
 async fn node_of_a_later_version_agrees_on_the_highest_common_version() {
     let authority = Authority::ephemeral("skies").unwrap();
-    let about_itself = Features::LACKS_NODE.0 | Features::LACKS_DURABLE.0 | Features::TEMPORARY.0;
+    let about_itself =
+        Features::LACKS_NODE.0 | Features::LACKS_DURABLE.0 | Features::TEMPORARY.0 | crate::PartitionCount::BITS.0;
     let later = endpoint_supporting(&authority, 2, 2, 3, !about_itself);
     assert_agreed(&endpoint(&authority, 1, |_| {}), &later, 2, Features::OURS.0).await;
 }
@@ -288,4 +289,66 @@ async fn forged_reports_of_a_closed_port_leave_the_connection_open() {
         dialled.connection().forge_closed_port(quote);
     }
     assert_eq!(dialled.connection().close_reason(), None);
+}
+
+/// Passes each frame on, with the name of the thread that has delivered it.
+struct Deliveries(tokio::sync::mpsc::UnboundedSender<(String, Bytes)>);
+
+impl Handler for Deliveries {
+    fn request(&self, _: Service, _: Bytes) -> BoxFuture<'static, Result<Bytes, Declined>> {
+        std::future::ready(Err(Declined::NoService)).boxed()
+    }
+
+    fn frame(&self, _: Lane, frame: Bytes) {
+        let thread = std::thread::current().name().unwrap_or_default().to_owned();
+        self.0.send((thread, frame)).unwrap();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 3)]
+async fn frames_keep_their_order_while_their_connection_moves_between_threads() {
+    let (sender, receiver) = connected().await;
+    let (delivered, mut deliveries) = tokio::sync::mpsc::unbounded_channel();
+    receiver.serve(Arc::new(Deliveries(delivered)));
+    let lane = sender.lane(Lane { service: Service::ACTOR, index: 0 });
+    let frame = |number: u32| Bytes::from(number.to_le_bytes().repeat(300));
+
+    let mut threads = std::collections::BTreeSet::new();
+    for round in 0..30 {
+        let numbers = round * 300..(round + 1) * 300;
+        for number in numbers.clone() {
+            receiver.connection().tasks().move_to((round + number % 300 / 100) as usize % 3);
+            lane.send(frame(number)).unwrap();
+        }
+        for number in numbers {
+            let (thread, received) = deliveries.recv().await.unwrap();
+            assert!(received == frame(number), "frame {number} is out of order");
+            threads.insert(thread);
+        }
+    }
+    assert!(threads.iter().eq(["shard-0", "shard-1", "shard-2"]), "{threads:?}");
+}
+
+#[tokio::test]
+async fn deferred_frame_shares_the_next_datagram_or_goes_alone_later() {
+    let (sender, receiver) = connected().await;
+    let (delivered, mut deliveries) = tokio::sync::mpsc::unbounded_channel();
+    receiver.serve(Arc::new(Deliveries(delivered)));
+    let [gossip, heartbeats] = [Service::GOSSIP, Service::ACTOR].map(|service| sender.lane(Lane { service, index: 0 }));
+
+    // The search for the path's MTU must have ended, so that only these frames cause datagrams.
+    tiebeam_world::sleep(Duration::from_millis(300)).await;
+    gossip.send_with_next(b"alone").unwrap();
+    assert_eq!(deliveries.recv().await.unwrap().1, "alone");
+    tiebeam_world::sleep(Duration::from_millis(50)).await;
+
+    let before = sender.connection().datagrams_sent();
+    gossip.send_with_next(b"digest").unwrap();
+    assert_eq!(sender.connection().datagrams_sent(), before);
+    heartbeats.send(Bytes::from_static(b"heartbeat")).unwrap();
+    assert_eq!((sender.connection().datagrams_sent(), gossip.waiting_bytes()), (before + 1, 0));
+
+    let mut frames = [deliveries.recv().await.unwrap().1, deliveries.recv().await.unwrap().1];
+    frames.sort();
+    assert_eq!(frames, ["digest", "heartbeat"]);
 }

@@ -9,7 +9,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use bytes::Bytes;
+use futures::FutureExt as _;
 use quinn_proto::VarInt;
+use tiebeam_world::shards::{on_workers, spawn_in_group};
 use tokio::sync::Semaphore;
 
 use super::request::{is_cancelled, read_body};
@@ -61,11 +63,12 @@ pub(super) fn start(peer: &Peer, handler: Arc<dyn Handler>) {
     let frame_receiver = Arc::new(FrameReceiver { identity: peer.identity().clone(), trust: peer.trust(), receive });
     peer.inner.connection.serve(&frame_receiver);
 
-    drop(tiebeam_world::spawn("net.requests", async move {
+    let accept = async move {
         Arc::clone(&inbound).accept_requests().await;
         inbound.peer.short_requests.end();
         drop(frame_receiver);
-    }));
+    };
+    drop(peer.inner.connection.tasks().spawn("net.requests", accept.boxed()));
 }
 
 impl InboundHandler {
@@ -98,7 +101,7 @@ impl InboundHandler {
     /// Ends with the connection. The peer's limit on open streams also limits the number of tasks.
     async fn accept_requests(self: Arc<Self>) {
         while let Ok((send, recv)) = self.peer.connection.accept_bi().await {
-            drop(tiebeam_world::spawn("net.request", Arc::clone(&self).serve_request(send, recv)));
+            drop(spawn_in_group("net.request", Arc::clone(&self).serve_request(send, recv).boxed()));
         }
     }
 
@@ -144,9 +147,21 @@ impl InboundHandler {
 
         let stopped = send.stopped();
         tokio::select! {
-            result = self.handler.request(service, body) => self.respond(&mut send, result).await,
+            result = self.handle(service, body) => self.respond(&mut send, result).await,
             // Nobody waits for the response, so the rest of the work isn't needed.
             _ = stopped => {}
+        }
+    }
+
+    /// Lets the handler answer a request, on the thread that it chooses.
+    async fn handle(&self, service: Service, body: Bytes) -> Result<Bytes, Declined> {
+        let group = self.handler.task_group(service, &body);
+        let handler = Arc::clone(&self.handler);
+        let work = async move { handler.request(service, body).await }.boxed();
+
+        match group {
+            Some(group) => group.run("net.handler", work).await,
+            None => on_workers("net.handler", work).await,
         }
     }
 

@@ -27,6 +27,12 @@ impl fmt::Debug for LaneSender {
     }
 }
 
+/// What a lane holds after a frame was added.
+struct Waiting {
+    bytes: usize,
+    is_full: bool,
+}
+
 impl LaneSender {
     pub(super) const fn new(
         connection: quic::ConnectionRef,
@@ -53,6 +59,17 @@ impl LaneSender {
         Ok(())
     }
 
+    /// As [`LaneSender::send`], for periodic messages that nobody waits for. The frame goes with the connection's next
+    /// packet, such as a heartbeat, or alone after 120 ms.
+    ///
+    /// # Errors
+    /// As [`LaneSender::send`].
+    pub fn send_with_next(&self, frame: &[u8]) -> Result<(), SendError> {
+        self.put(frame.len(), |buffer| buffer.extend_from_slice(frame))?;
+        self.connection.defer(&self.lane);
+        Ok(())
+    }
+
     /// Queues a frame of about `size` bytes that `write` produces. It is sent by the next [`Endpoint::flush`], or with
     /// other data on the same connection. Returns how many bytes wait in the lane.
     ///
@@ -64,6 +81,20 @@ impl LaneSender {
     /// [`SendError`].
     #[inline]
     pub fn queue(&self, size: usize, write: impl FnOnce(&mut BytesMut)) -> Result<usize, SendError> {
+        let Waiting { bytes, is_full } = self.put(size, write)?;
+
+        // The next flush of the endpoint visits only marked connections.
+        if self.lane.touch() {
+            self.connection.mark();
+        }
+        if is_full {
+            self.connection.flush();
+        }
+        Ok(bytes)
+    }
+
+    #[inline]
+    fn put(&self, size: usize, write: impl FnOnce(&mut BytesMut)) -> Result<Waiting, SendError> {
         if self.is_closed {
             return Err(SendError::Forbidden { service: self.lane.lane.service });
         }
@@ -79,18 +110,7 @@ impl LaneSender {
             Err(error) => return Err(error),
         }
 
-        let is_full = waiting.is_full();
-        let bytes = waiting.bytes();
-        drop(waiting);
-
-        // The next flush of the endpoint visits only marked connections.
-        if self.lane.touch() {
-            self.connection.mark();
-        }
-        if is_full {
-            self.connection.flush();
-        }
-        Ok(bytes)
+        Ok(Waiting { bytes: waiting.bytes(), is_full: waiting.is_full() })
     }
 
     /// Closes the connection, because a dropped frame would leave a gap in the lane.

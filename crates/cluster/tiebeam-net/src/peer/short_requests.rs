@@ -153,8 +153,9 @@ impl ShortRequests {
         }
 
         let short_requests = Arc::clone(self);
+        let group = inbound.handler.task_group(service, &body);
         let inbound = Arc::clone(inbound);
-        drop(tiebeam_world::spawn("net.short_request", async move {
+        let task = async move {
             let response = async {
                 if inbound.admits(service) {
                     inbound.handler.request(service, body).await.map_err(Some)
@@ -171,7 +172,12 @@ impl ShortRequests {
             let served = async { short_requests.respond(&inbound, service, id, response.await).await };
             let _ = Abortable::new(served, registration).await;
             lock(&short_requests.serving).remove(&id);
-        }));
+        };
+
+        drop(match group {
+            Some(group) => group.spawn("net.short_request", task.boxed()),
+            None => tiebeam_world::spawn("net.short_request", task),
+        });
         Ok(())
     }
 

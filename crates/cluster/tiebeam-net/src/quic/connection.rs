@@ -8,19 +8,26 @@ use std::task::Waker;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::FutureExt as _;
 use quinn_proto::{ConnectionError, ConnectionHandle, StreamId, VarInt};
 use tiebeam_world::lock;
+use tiebeam_world::shards::TaskGroup;
 use tokio::sync::Notify;
 
 use super::drive::{Notifications, Probe, State};
 use super::endpoint::{self, EndpointTasks};
+use super::inbox::{Datagram, Inbox, Queued, deliver_frames};
 use super::lanes::{FrameReceiver, LaneQueue};
+use super::rebinding;
 use super::socket::ClosedPort;
 use crate::lane::Lane;
 use crate::path::NetworkPath;
 
 /// How long a peer whose port is reported as closed has to respond.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(300);
+
+/// The maximum number of frames that are handled before their connection sends. More would take longer than sending.
+const FRAMES_BEFORE_SEND_MAX: usize = 16;
 
 /// A connection, from its first packet on. Cloning is cheap. It is closed when its last clone and its last stream are
 /// dropped.
@@ -45,6 +52,9 @@ pub(super) struct Inner {
     pub(super) endpoint: Arc<endpoint::Shared>,
     pub(super) state: Mutex<State>,
     pub(super) notifications: Notifications,
+    /// Does the work for received datagrams and streams.
+    pub(super) tasks: TaskGroup,
+    pub(super) inbox: Inbox,
     frame_receiver: Mutex<Weak<FrameReceiver>>,
     /// Whether the connection is on the endpoint's list of connections to flush.
     pub(super) is_marked: AtomicBool,
@@ -124,6 +134,8 @@ impl Inner {
     ) -> Self {
         let first_path = NetworkPath { address: proto.remote_address(), local_ip: proto.local_ip() };
         Self {
+            tasks: endpoint.tasks.sibling(),
+            inbox: Inbox::default(),
             endpoint,
             first_path,
             direct_path: Mutex::new((!first_path.is_relayed()).then_some(first_path)),
@@ -146,11 +158,60 @@ impl Inner {
         is_other || self.first_path.differs_in_port(path.address)
     }
 
-    pub(super) fn frame_receiver(&self) -> Option<Arc<FrameReceiver>> {
+    /// Processes `datagrams` on this thread, or passes them to the shard to which the connection has moved.
+    pub(super) fn receive(self: &Arc<Self>, datagrams: impl Iterator<Item = Datagram>) {
+        let is_beside_socket = self.tasks.shard() == self.endpoint.tasks.shard();
+        if is_beside_socket && self.inbox.is_idle() {
+            self.tasks.account(|| self.process(datagrams));
+        } else if self.inbox.push(datagrams) == Queued::First {
+            drop(self.tasks.spawn("net.inbox", Arc::clone(self).empty_inbox().boxed()));
+        }
+    }
+
+    async fn empty_inbox(self: Arc<Self>) {
+        while let Some(datagrams) = self.inbox.take() {
+            self.process(datagrams.into_iter());
+            self.endpoint.flush();
+            // Let the receivers of the frames run before processing more.
+            tokio::task::yield_now().await;
+        }
+    }
+
+    /// Decrypts `datagrams`, and passes their frames on. The endpoint's next flush may have packets to send.
+    fn process(self: &Arc<Self>, datagrams: impl Iterator<Item = Datagram>) {
+        let mut frames = self.inbox.turn();
+        // Get the receiver before the lock and drop it afterwards: it owns the handler, which may be the last user of
+        // the connection.
+        let frame_receiver = self.frame_receiver();
+        let mut state = lock(&self.state);
+
+        let now = tiebeam_world::std_now();
+        for Datagram { event, from, .. } in datagrams {
+            rebinding::handle_datagram(self, &mut state, event, from, now);
+        }
+        if let Some(frame_receiver) = &frame_receiver {
+            state.read_lanes(&self.endpoint, &self.notifications, frame_receiver, &mut frames);
+        }
+
+        if (1..=FRAMES_BEFORE_SEND_MAX).contains(&frames.len()) {
+            // The handlers may respond before a full window is sent, so that their responses share packets with the
+            // other data.
+            state.arm(&self.endpoint);
+            drop(state);
+            deliver_frames(&mut frames);
+            self.mark();
+        } else {
+            drop(state);
+            drop(self.lock_state());
+            deliver_frames(&mut frames);
+        }
+    }
+
+    fn frame_receiver(&self) -> Option<Arc<FrameReceiver>> {
         lock(&self.frame_receiver).upgrade()
     }
 
-    pub(super) fn set_frame_receiver(&self, frame_receiver: &Arc<FrameReceiver>) {
+    fn set_frame_receiver(&self, frame_receiver: &Arc<FrameReceiver>) {
         *lock(&self.frame_receiver) = Arc::downgrade(frame_receiver);
     }
 
@@ -264,6 +325,11 @@ impl ConnectionRef {
         self.inner.mark();
     }
 
+    /// Sends the frames of `lane` with the next packet, or alone after a while.
+    pub(crate) fn defer(&self, lane: &LaneQueue) {
+        self.inner.with_state(|state| state.defer(&self.inner.endpoint, lane));
+    }
+
     pub(crate) fn flush(&self) {
         self.inner.flush();
     }
@@ -322,6 +388,11 @@ impl Connection {
         self.inner().with_state(|_| work())
     }
 
+    #[cfg(test)]
+    pub(crate) fn datagrams_sent(&self) -> u64 {
+        self.inner().with_state(|state| state.proto.stats().udp_tx.datagrams)
+    }
+
     /// Returns the maximum size of a datagram on this path, as far as it is known.
     #[cfg(test)]
     pub(crate) fn datagram_bytes_max(&self) -> u16 {
@@ -349,12 +420,20 @@ impl Connection {
     /// The caller must keep `frame_receiver` alive: it refers to the connection, so the connection can't own it.
     pub(crate) fn serve(&self, frame_receiver: &Arc<FrameReceiver>) {
         let inner = self.inner();
-        inner.endpoint.serve(inner, frame_receiver);
+        let mut frames = inner.inbox.turn();
+        inner.set_frame_receiver(frame_receiver);
+        inner.lock_state().state.read_lanes(&inner.endpoint, &inner.notifications, frame_receiver, &mut frames);
+        deliver_frames(&mut frames);
     }
 
     /// Waits until the last frame of this closed connection was handled.
     pub(crate) fn drain(&self) {
-        self.inner().endpoint.drain();
+        drop(self.inner().inbox.turn());
+    }
+
+    /// Returns the group for tasks that read from this connection.
+    pub(crate) fn tasks(&self) -> &TaskGroup {
+        &self.inner().tasks
     }
 
     pub(crate) fn close(&self, code: VarInt, reason: &[u8]) {

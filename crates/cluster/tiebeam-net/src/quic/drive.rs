@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::Waker;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use quinn_proto::{
@@ -15,7 +15,7 @@ use tokio::sync::Notify;
 
 use super::congestion::WindowSignals;
 use super::endpoint;
-use super::lanes::{Frame, FrameReceiver, Lanes};
+use super::lanes::{Frame, FrameReceiver, LaneQueue, Lanes};
 use super::socket::{QUOTE_BYTES, Socket};
 use crate::path::NetworkPath;
 use crate::refusal::Reason;
@@ -56,6 +56,10 @@ pub(super) struct State {
     pub(super) armed: Option<Instant>,
     /// When the last datagram of the peer arrived.
     pub(super) last_received: Option<Instant>,
+    /// How many datagrams have arrived since the last pause of [`PAUSE`].
+    received_since_pause: u32,
+    /// When deferred frames are sent although there is nothing else.
+    deferred_until: Option<Instant>,
     /// Where datagrams are sent, whatever address QUIC gives them.
     pub(super) path: NetworkPath,
     /// The address that the peer advertises, unless it is a core. Any other one belongs to a NAT.
@@ -84,6 +88,8 @@ impl State {
             lanes: Lanes::default(),
             armed: None,
             last_received: None,
+            received_since_pause: 0,
+            deferred_until: None,
             path,
             advertised: None,
             last_suspected: None,
@@ -108,14 +114,25 @@ impl State {
     }
 
     /// Sets the timer for the next deadline.
+    ///
+    /// Most packets postpone that. A busy connection lets its timer expire in vain now and then, which is cheaper than
+    /// moving it each time. One that has only exchanged a heartbeat moves it, which saves the node a wake-up.
     pub(super) fn arm(&mut self, endpoint: &endpoint::Shared) {
-        let silent = self.silence_deadline(endpoint);
-        match self.proto.poll_timeout().into_iter().chain(silent).chain(self.suspicion_deadline(endpoint)).min() {
-            Some(deadline) if self.armed.is_none_or(|armed| deadline < armed) => {
-                self.armed = Some(deadline);
-                endpoint.timers.arm(deadline, self.handle);
-            }
-            _ => {}
+        let own = [self.silence_deadline(endpoint), self.suspicion_deadline(endpoint), self.deferred_until];
+        let Some(deadline) = own.into_iter().flatten().chain(self.proto.poll_timeout()).min() else { return };
+
+        let is_quiet = self.received_since_pause <= QUIET_DATAGRAMS;
+        if self.armed.is_none_or(|armed| deadline < armed || (is_quiet && deadline > armed + PAUSE)) {
+            endpoint.timers.arm(self.handle, self.armed.replace(deadline), deadline);
+        }
+    }
+
+    /// Lets the frames of `lane` wait for the next packet, but not for longer than [`DEFERRAL`].
+    pub(super) fn defer(&mut self, endpoint: &endpoint::Shared, lane: &LaneQueue) {
+        if self.error.is_none() {
+            self.lanes.defer(lane);
+            self.deferred_until.get_or_insert_with(|| tiebeam_world::std_now() + DEFERRAL);
+            self.arm(endpoint);
         }
     }
 
@@ -181,7 +198,9 @@ impl State {
     /// Handles a datagram.
     pub(super) fn handle_event(&mut self, event: ConnectionEvent, now: Instant) {
         self.proto.handle_event(event);
-        self.last_received = Some(now);
+
+        let is_after_pause = self.last_received.replace(now).is_none_or(|last| now > last + PAUSE);
+        self.received_since_pause = if is_after_pause { 1 } else { self.received_since_pause.saturating_add(1) };
     }
 
     /// Returns when the connection is closed if the peer remains silent.
@@ -238,6 +257,7 @@ impl State {
             // Read the lanes before each system call, so that a frame on another lane doesn't wait until a full window
             // was sent.
             notifications.is_flush_requested.store(false, Ordering::SeqCst);
+            self.deferred_until = None;
             if self.error.is_none() {
                 self.window.sent(self.lanes.write(&mut self.proto));
             }
@@ -380,6 +400,12 @@ fn wake(wakers: &mut HashMap<StreamId, Waker>, stream: StreamId) {
         waker.wake();
     }
 }
+
+/// How long a deferred frame waits at most. That is a little longer than the pause between two heartbeats of `meta`.
+const DEFERRAL: Duration = Duration::from_millis(120);
+/// A connection counts as quiet until it has received more than so many datagrams without a pause of this length.
+const QUIET_DATAGRAMS: u32 = 6;
+const PAUSE: Duration = Duration::from_millis(20);
 
 /// The maximum number of bytes in one system call, unless a single datagram is larger. The system's limit is 64 KiB,
 /// but other senders wait during the call.

@@ -6,20 +6,21 @@ use std::sync::{Arc, Mutex, MutexGuard, TryLockError};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use futures::FutureExt as _;
 use quinn_proto::{
     ClientConfig, ConnectError, ConnectionError, ConnectionEvent, ConnectionHandle, DatagramEvent, EcnCodepoint,
     EndpointConfig, EndpointEvent, ServerConfig, VarInt,
 };
 use quinn_udp::RecvMeta;
 use tiebeam_wire::Instant;
+use tiebeam_world::shards::TaskGroup;
 use tiebeam_world::{TaskGuard, lock};
 use tokio::sync::Notify;
 
 use super::busy_poll::{BusyPoll, Polled};
 use super::connection::{Connection, Inner};
 use super::drive;
-use super::lanes::{Frame, FrameReceiver};
-use super::rebinding;
+use super::inbox::Datagram;
 use super::socket::Socket;
 use super::timers::Timers;
 use crate::path::NetworkPath;
@@ -50,6 +51,8 @@ pub(super) struct EndpointTasks {
 
 pub(super) struct Shared {
     pub(super) socket: Arc<dyn Socket>,
+    /// Runs the tasks that watch the socket and the timers.
+    pub(super) tasks: TaskGroup,
     pub(super) silence: SilenceLimits,
     probes: Arc<PathProbes>,
     pub(super) timers: Timers,
@@ -84,16 +87,13 @@ struct Routes {
 struct Receiver {
     memory: Vec<u8>,
     events: Vec<RoutedDatagram>,
-    frames: Vec<Frame>,
     busy_poll: BusyPoll,
 }
 
 /// A datagram that waits for its connection.
 struct RoutedDatagram {
     connection: Arc<Inner>,
-    event: ConnectionEvent,
-    /// The real sender, which may differ from the one in `event`.
-    from: SocketAddr,
+    datagram: Datagram,
 }
 
 /// An incoming connection. Dropping it refuses the connection.
@@ -103,11 +103,12 @@ pub(crate) struct Incoming {
 }
 
 impl Endpoint {
-    /// Creates an endpoint. Must be called within a tokio runtime.
+    /// Creates an endpoint. `socket` must be registered with `tasks`.
     pub(crate) fn new(
         config: EndpointConfig,
         server: Arc<ServerConfig>,
         socket: Arc<dyn Socket>,
+        tasks: TaskGroup,
         silence: SilenceLimits,
         probes: Arc<PathProbes>,
     ) -> Self {
@@ -122,12 +123,12 @@ impl Endpoint {
         let receiver = Receiver {
             memory: vec![0; BATCH * DATAGRAMS_BYTES_MAX],
             events: Vec::new(),
-            frames: Vec::new(),
             busy_poll: BusyPoll::default(),
         };
 
         let shared = Arc::new(Shared {
             socket,
+            tasks,
             silence,
             probes,
             timers: Timers::default(),
@@ -146,10 +147,10 @@ impl Endpoint {
         });
 
         let guards = vec![
-            tiebeam_world::spawn("net.receive", Arc::clone(&shared).receive_loop()).into_guard(),
-            tiebeam_world::spawn("net.timers", Arc::clone(&shared).watch_timers()).into_guard(),
-            tiebeam_world::spawn("net.later", Arc::clone(&shared).drive_deferred()).into_guard(),
-            tiebeam_world::spawn("net.refused", Arc::clone(&shared).watch_refusals()).into_guard(),
+            shared.tasks.spawn("net.receive", Arc::clone(&shared).receive_loop().boxed()).into_guard(),
+            shared.tasks.spawn("net.timers", Arc::clone(&shared).watch_timers().boxed()).into_guard(),
+            shared.tasks.spawn("net.later", Arc::clone(&shared).drive_deferred().boxed()).into_guard(),
+            shared.tasks.spawn("net.refused", Arc::clone(&shared).watch_refusals().boxed()).into_guard(),
         ];
         let tasks = Arc::new(EndpointTasks { shared: Arc::clone(&shared), guards: Mutex::new(guards) });
         Self { shared, tasks }
@@ -374,7 +375,7 @@ impl Shared {
     }
 
     #[inline]
-    fn flush(&self) {
+    pub(super) fn flush(&self) {
         if self.has_marked.load(Ordering::SeqCst) {
             self.flush_marked();
         }
@@ -405,20 +406,6 @@ impl Shared {
             }
         }
         routes.proto.handle_event(connection, event)
-    }
-
-    /// Waits until no frame is being handled.
-    pub(super) fn drain(&self) {
-        self.release_receiver(lock(&self.receiver));
-    }
-
-    /// Registers the receiver of a connection's frames, and passes it those that have already arrived.
-    pub(super) fn serve(&self, connection: &Inner, frame_receiver: &Arc<FrameReceiver>) {
-        let mut receiver = lock(&self.receiver);
-        connection.set_frame_receiver(frame_receiver);
-        connection.lock_state().state.read_lanes(self, &connection.notifications, frame_receiver, &mut receiver.frames);
-        deliver_frames(&mut receiver.frames);
-        self.release_receiver(receiver);
     }
 
     fn release_receiver(&self, receiver: MutexGuard<'_, Receiver>) {
@@ -530,7 +517,7 @@ impl Shared {
         take: impl FnOnce(&dyn Socket, &mut [IoSliceMut<'_>], &mut [RecvMeta]) -> io::Result<usize>,
     ) -> io::Result<()> {
         tiebeam_world::shorten_time_slices();
-        let Receiver { memory, events, frames, .. } = &mut *receiver;
+        let Receiver { memory, events, .. } = &mut *receiver;
 
         let mut metas = [RecvMeta::default(); BATCH];
         let count = {
@@ -555,36 +542,12 @@ impl Shared {
             }
         }
 
-        let now = tiebeam_world::std_now();
         let mut events = events.drain(..).peekable();
-        while let Some(RoutedDatagram { connection, event, from }) = events.next() {
-            // Get the receiver before the lock and drop it afterwards: it owns the handler, which may be the last user
-            // of the connection.
-            let frame_receiver = connection.frame_receiver();
-            let mut state = lock(&connection.state);
-            rebinding::handle_datagram(&connection, &mut state, event, from, now);
-            while let Some(next) = events.next_if(|next| Arc::ptr_eq(&next.connection, &connection)) {
-                rebinding::handle_datagram(&connection, &mut state, next.event, next.from, now);
-            }
-            if let Some(frame_receiver) = &frame_receiver {
-                state.read_lanes(self, &connection.notifications, frame_receiver, frames);
-            }
-
-            if (1..=FRAMES_BEFORE_SEND_MAX).contains(&frames.len()) {
-                // The handlers may respond before a full window is sent, so that their responses share packets with
-                // the other data.
-                state.arm(self);
-                drop(state);
-                deliver_frames(frames);
-                connection.mark();
-            } else {
-                drop(state);
-                drop(connection.lock_state());
-            }
+        while let Some(RoutedDatagram { connection, datagram }) = events.next() {
+            let following = std::iter::from_fn(|| events.next_if(|next| Arc::ptr_eq(&next.connection, &connection)));
+            connection.receive(std::iter::once(datagram).chain(following.map(|next| next.datagram)));
         }
 
-        drop(events);
-        deliver_frames(frames);
         for meta in &metas[..count] {
             drive::count_transferred(meta.len);
         }
@@ -614,11 +577,16 @@ impl Shared {
         let ecn = meta.ecn.and_then(|ecn| EcnCodepoint::from_bits(ecn as u8));
         let now = tiebeam_world::std_now();
 
+        let routed = |connection: &Arc<Inner>, event| RoutedDatagram {
+            connection: Arc::clone(connection),
+            datagram: Datagram { event, from: meta.addr, bytes: received.len() },
+        };
+
         match proto.handle(now, meta.addr, meta.dst_ip, ecn, datagram, response) {
             Some(DatagramEvent::ConnectionEvent(handle, event)) => {
                 let Some(connection) = connections.get(&handle) else { return };
                 if !connection.accept_other_path(path_back(meta)) {
-                    events.push(RoutedDatagram { connection: Arc::clone(connection), event, from: meta.addr });
+                    events.push(routed(connection, event));
                     return;
                 }
 
@@ -626,7 +594,7 @@ impl Shared {
                 let NetworkPath { address, local_ip } = connection.first_path;
                 let readdressed = proto.handle(now, address, local_ip, ecn, BytesMut::from(received), response);
                 if let Some(DatagramEvent::ConnectionEvent(_, event)) = readdressed {
-                    events.push(RoutedDatagram { connection: Arc::clone(connection), event, from: meta.addr });
+                    events.push(routed(connection, event));
                 }
             }
             Some(DatagramEvent::NewConnection(new)) if closed.is_some() => {
@@ -684,7 +652,7 @@ impl Shared {
                 let connection = lock(&self.routes).connections.get(&handle).cloned();
                 let Some(connection) = connection else { continue };
                 let mut locked = connection.lock_state();
-                // The timer was set for an earlier deadline in the meantime, which has already passed.
+                // The timer was set anew in the meantime.
                 if locked.state.armed != Some(deadline) {
                     continue;
                 }
@@ -733,19 +701,10 @@ const fn path_back(meta: &RecvMeta) -> NetworkPath {
     NetworkPath { address: meta.addr, local_ip: meta.dst_ip }
 }
 
-/// Passes frames to their receivers. No connection may be locked, because the receivers may send.
-fn deliver_frames(frames: &mut Vec<Frame>) {
-    for Frame { frame_receiver, lane, body } in frames.drain(..) {
-        (frame_receiver.receive)(lane, body);
-    }
-}
-
 /// How long after polling a worker thread is assumed to poll again.
 const POLL_INTERVAL_MAX: Duration = Duration::from_micros(200);
 /// How often that is checked.
 const POLL_CHECK_INTERVAL: Duration = Duration::from_millis(1);
-/// The maximum number of frames that are handled before their connection sends. More would take longer than sending.
-const FRAMES_BEFORE_SEND_MAX: usize = 16;
 /// The number of buffers that are filled by one system call.
 const BATCH: usize = 16;
 /// The size of each buffer: the system merges datagrams up to the maximum size of one.

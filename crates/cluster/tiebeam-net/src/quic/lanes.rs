@@ -73,6 +73,8 @@ pub(super) struct Lanes {
     dirty: Arc<Dirty>,
     /// The same as `dirty`, for lanes whose stream accepts data again.
     unblocked: u64,
+    /// The same for lanes whose frames wait for other data, so that they cause no packet of their own.
+    deferred: u64,
     inbound: BTreeMap<StreamId, InboundLane>,
     open: BTreeSet<Lane>,
     /// Streams that may have data to read.
@@ -142,10 +144,10 @@ impl Lanes {
     /// Writes queued frames to their streams, as far as flow control permits. Returns the bits of the lanes that had
     /// new frames or could continue.
     pub(super) fn write(&mut self, connection: &mut quinn_proto::Connection) -> u64 {
-        let mut dirty = 0;
+        let mut dirty = std::mem::take(&mut self.deferred);
         if self.dirty.load(Ordering::Relaxed) != 0 {
             // Clear the bits first, so that frames that are queued from here on set them again.
-            dirty = self.dirty.swap(0, Ordering::AcqRel);
+            dirty |= self.dirty.swap(0, Ordering::AcqRel);
         }
 
         let writing = dirty | std::mem::take(&mut self.unblocked);
@@ -163,6 +165,11 @@ impl Lanes {
             }
         }
         writing
+    }
+
+    /// Lets the next [`Lanes::write`] include the frames of `lane`.
+    pub(super) fn defer(&mut self, lane: &LaneQueue) {
+        self.deferred |= lane.bit;
     }
 
     /// Records that a stream, or all of them, may accept data again.

@@ -1,7 +1,6 @@
 //! The timers of all connections.
 
-use std::cmp::Reverse;
-use std::collections::BinaryHeap;
+use std::collections::BTreeSet;
 use std::sync::Mutex;
 use std::time::Instant;
 
@@ -9,24 +8,27 @@ use quinn_proto::ConnectionHandle;
 use tiebeam_world::lock;
 use tokio::sync::Notify;
 
-/// The deadlines of all connections. A connection sets a timer only for an earlier deadline than its current one. Most
-/// packets postpone its deadline, which is noticed when the old timer expires.
+/// The deadlines of all connections, at most one for each.
 #[derive(Debug, Default)]
 pub(super) struct Timers {
-    armed: Mutex<BinaryHeap<Reverse<(Instant, usize)>>>,
-    earlier: Notify,
+    armed: Mutex<BTreeSet<(Instant, usize)>>,
+    first_changed: Notify,
 }
 
 impl Timers {
-    pub(super) fn arm(&self, deadline: Instant, connection: ConnectionHandle) {
-        let is_first = {
-            let mut armed = lock(&self.armed);
-            let first = armed.peek().map(|Reverse((first, _))| *first);
-            armed.push(Reverse((deadline, connection.0)));
-            first.is_none_or(|first| deadline < first)
-        };
-        if is_first {
-            self.earlier.notify_one();
+    /// Replaces the `previous` deadline of a connection.
+    pub(super) fn arm(&self, connection: ConnectionHandle, previous: Option<Instant>, deadline: Instant) {
+        let mut armed = lock(&self.armed);
+        let first = armed.first().copied();
+        if let Some(previous) = previous {
+            armed.remove(&(previous, connection.0));
+        }
+        armed.insert((deadline, connection.0));
+
+        let has_changed = armed.first() != first.as_ref();
+        drop(armed);
+        if has_changed {
+            self.first_changed.notify_one();
         }
     }
 
@@ -37,10 +39,10 @@ impl Timers {
             if !due.is_empty() {
                 return due;
             }
-            let earlier = self.earlier.notified();
+            let changed = self.first_changed.notified();
             match next {
-                Some(next) => drop(tiebeam_world::timeout_at(next, earlier).await),
-                None => earlier.await,
+                Some(next) => drop(tiebeam_world::timeout_at(next, changed).await),
+                None => changed.await,
             }
         }
     }
@@ -48,11 +50,11 @@ impl Timers {
     fn take(&self, now: Instant) -> (Vec<(Instant, ConnectionHandle)>, Option<Instant>) {
         let mut armed = lock(&self.armed);
         let mut due = Vec::new();
-        while let Some(Reverse((deadline, connection))) = armed.peek().copied() {
+        while let Some((deadline, connection)) = armed.first().copied() {
             if deadline > now {
                 return (due, Some(deadline));
             }
-            armed.pop();
+            armed.pop_first();
             due.push((deadline, ConnectionHandle(connection)));
         }
         (due, None)
