@@ -378,6 +378,10 @@ impl KvState {
 }
 
 impl StateMachine for KvState {
+    fn is_brief(&self) -> bool {
+        true
+    }
+
     fn apply(&mut self, index: u64, command: &Bytes) -> Bytes {
         self.try_apply(index, command).unwrap_or_else(|unknown| encode(&CommandReply::Refused(unknown.0.to_string())))
     }

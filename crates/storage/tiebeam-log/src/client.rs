@@ -67,6 +67,9 @@ const EXCLUDED_PAUSE: Duration = Duration::from_millis(500);
 pub(crate) const LACKS_DURABLE: &str =
     "topics, durable actors and workflows need the feature `durable`, which the cores of this cluster lack";
 
+/// The end of another such reason.
+pub(crate) const OTHER_PARTITION_COUNT: &str = "hint: make the client with `Client::connect`";
+
 impl ClientError {
     /// Returns whether the request exceeds 16,320 KiB, and so was not sent.
     #[must_use]
@@ -649,7 +652,7 @@ fn is_final(failure: &AttemptError) -> bool {
 
 /// The reason is a text, because it may have passed through another node.
 fn is_final_refusal(reason: &str) -> bool {
-    reason.ends_with(LACKS_DURABLE) || reason.ends_with(crate::confined::REFUSAL)
+    [LACKS_DURABLE, OTHER_PARTITION_COUNT, crate::confined::REFUSAL].iter().any(|end| reason.ends_with(end))
 }
 
 /// Refuses a request that no attempt could deliver.

@@ -37,6 +37,7 @@ use std::marker::PhantomData;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use openraft::EntryPayload;
 use openraft::ReadPolicy;
 use tiebeam_wire::{ClusterVersion, GroupId, NodeId};
@@ -107,6 +108,22 @@ pub enum CommandsError {
         #[source]
         source: std::io::Error,
     },
+}
+
+/// Waits until `is_reached` holds for the state of `group`. It is called on the group's thread after entries were
+/// applied, so that those which don't matter wake no other thread. Keep it short.
+pub fn wait_for_state<S: StateMachine>(
+    group: &Group<S>,
+    mut is_reached: impl FnMut(&S) -> bool + Send + 'static,
+) -> BoxFuture<'_, ()> {
+    let watched = group.clone();
+    let wait = async move {
+        let mut applied = watched.applied();
+        while !watched.read(&mut is_reached) {
+            applied = watched.applied_past(applied).await;
+        }
+    };
+    Box::pin(group.replica.tasks().run("log.wait_for_state", Box::pin(wait)))
 }
 
 impl<S: StateMachine> Group<S> {

@@ -23,6 +23,7 @@ use futures::{FutureExt, StreamExt, TryFutureExt, stream};
 use tiebeam_metrics::{Histogram, Scrape};
 use tiebeam_storage::{SnapshotStore, Wal};
 use tiebeam_wire::{GroupId, NodeId, Role, codec};
+use tiebeam_world::shards::TaskGroup;
 use tiebeam_world::{TaskGuard, lock, read_lock, write_lock};
 
 use self::disk::DiskWatch;
@@ -36,7 +37,7 @@ use crate::config::{GROUPS_MAX, GroupConfig};
 use crate::elections::Elections;
 use crate::group::{ChangeError, Group, GroupStatus, Holders, OpenError, Parts, Recovery, Refusal, Replica};
 use crate::heartbeats::{HeartbeatAnswers, HeartbeatBatcher, PendingReads};
-use crate::message::{Kind, WIRE_VERSION, open_envelope};
+use crate::message::{Kind, WIRE_VERSION, open_envelope, peek_envelope};
 use crate::network::EarlyAppends;
 use crate::placement_rules::PlacementRules;
 use crate::starts::Starts;
@@ -83,6 +84,8 @@ struct Inner {
     recovery: Arc<Recovery>,
     transport: Arc<dyn Transport>,
     heartbeats: Arc<HeartbeatBatcher>,
+    /// Answers the heartbeats that other nodes have batched.
+    heartbeat_tasks: TaskGroup,
     early_appends: Arc<EarlyAppends>,
     /// The time from proposal to application of entries proposed here, in seconds.
     committed: Arc<Histogram>,
@@ -160,6 +163,7 @@ impl Groups {
             memory: Memory::default(),
             recovery: Arc::new(Recovery::new(transport.exclusions())),
             heartbeats: HeartbeatBatcher::new(Arc::clone(&transport)),
+            heartbeat_tasks: TaskGroup::movable(),
             early_appends: Arc::default(),
             committed: Arc::new(Histogram::seconds()),
             active: Arc::default(),
@@ -179,6 +183,9 @@ impl Groups {
                 None => futures::future::ready(Err("node is stopping".to_owned())).boxed(),
             };
             transport.serve(channel, Arc::new(handler));
+
+            let weak = Arc::downgrade(&inner);
+            transport.place(channel, Arc::new(move |request| weak.upgrade()?.task_group_for(request)));
         }
 
         let weak = Arc::downgrade(&inner);
@@ -226,8 +233,10 @@ impl Groups {
         let (wal, snapshots) = inner.storage(group);
         let parts = Parts {
             node: inner.node,
+            tasks: inner.heartbeat_tasks.sibling(),
             members: members.to_vec(),
             config,
+            log: wal.group(group),
             wal,
             snapshots,
             recovery: Arc::clone(&inner.recovery),
@@ -438,6 +447,14 @@ impl Inner {
         open.values().flat_map(|replica| replica.others()).collect()
     }
 
+    /// Returns the tasks among which [`Inner::serve`] answers `request` without changing the thread.
+    fn task_group_for(&self, request: &[u8]) -> Option<TaskGroup> {
+        match peek_envelope(request)? {
+            (_, Kind::Heartbeats) => Some(self.heartbeat_tasks.clone()),
+            (group, _) => read_lock(&self.open).get(&group).map(|replica| replica.tasks().clone()),
+        }
+    }
+
     /// Answers a request about the node as a whole itself, and passes any other to the replica of its group.
     fn serve(&self, channel: Channel, asker: Asker, body: Bytes) -> ResponseFuture {
         // The transport checks this too, by the stream's service. Votes are worth a second check.
@@ -489,7 +506,8 @@ impl Inner {
             return futures::future::ready(Err(format!("group {group} is not open on node {}", self.node))).boxed();
         };
         let refuse = move |refusal: Refusal| report_refusal(group, kind, asker.node, &refusal);
-        match channel {
+        let tasks = replica.tasks().clone();
+        let answer = match channel {
             Channel::Raft => async move { replica.serve_raft(kind, asker.node, &body).await.map_err(refuse) }.boxed(),
             Channel::Group => {
                 let lone_meta = self.lone_meta_asked_by(asker);
@@ -501,7 +519,8 @@ impl Inner {
                 }
                 .boxed()
             }
-        }
+        };
+        async move { tasks.run("log.request", answer).await }.boxed()
     }
 
     /// Refuses a core of another cluster. Raft would take the different entries of two logs for the same ones, and a

@@ -12,6 +12,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use tiebeam_wire::{GroupId, NodeId, codec};
 use tiebeam_world::lock;
+use tiebeam_world::shards::spawn_in_group;
 use tokio::sync::{Notify, oneshot};
 
 use crate::message::{Kind, WIRE_VERSION, envelope};
@@ -54,7 +55,7 @@ impl HeartbeatBatcher {
         };
 
         if is_first {
-            drop(tiebeam_world::spawn("log.heartbeats", Arc::clone(self).send_batch(to, wait, timeout)));
+            drop(spawn_in_group("log.heartbeats", Box::pin(Arc::clone(self).send_batch(to, wait, timeout))));
         }
         answered.await.unwrap_or(Err(TransportError::Unreachable(to)))
     }

@@ -96,6 +96,8 @@ pub use config::{Founding, GROUPS_MAX, GroupConfig, Snapshots};
 pub use deprecated::{Loss, Outside, pass_on};
 pub use external::{ExternalData, LogReader};
 pub use founding_hold::FoundingHold;
+#[doc(hidden)]
+pub use group::wait_for_state;
 pub use group::{
     Appended, BatchedReply, BatchingGuard, Commands, CommandsError, ForceError, ForceVoter, Group, GroupStatus,
     Holders, LedGroup, LogPosition, OpenError, ProposeError, Rejoining, Term,

@@ -14,6 +14,9 @@ pub(crate) const WIRE_VERSION: u8 = 1;
 /// codec.
 pub const COMMAND_BYTES_MAX: usize = codec::VALUE_BYTES_MAX - 64 * 1024;
 
+/// The size of a request before its body.
+const ENVELOPE_BYTES: usize = 9;
+
 /// Room for a vote, a heartbeat, or an append with one small command.
 const SMALL_REQUEST_BYTES: usize = 256;
 
@@ -116,7 +119,7 @@ impl Kind {
 
 /// Puts the group and the kind before `body`.
 pub(crate) fn envelope(group: GroupId, kind: Kind, body: &[u8]) -> Bytes {
-    let mut bytes = BytesMut::with_capacity(9 + body.len());
+    let mut bytes = BytesMut::with_capacity(ENVELOPE_BYTES + body.len());
     bytes.put_u64_le(group.0);
     bytes.put_u8(kind as u8);
     bytes.put_slice(body);
@@ -125,20 +128,32 @@ pub(crate) fn envelope(group: GroupId, kind: Kind, body: &[u8]) -> Bytes {
 
 /// As [`envelope`], but encodes the body in place, which spares the entries of an append a copy.
 pub(crate) fn encode_request(group: GroupId, kind: Kind, request: &impl Serialize) -> Bytes {
+    encode_large_request(group, kind, request, 0)
+}
+
+/// As [`encode_request`], with room for `further_bytes` from the start. Growing would copy what is encoded so far.
+pub(crate) fn encode_large_request(
+    group: GroupId,
+    kind: Kind,
+    request: &impl Serialize,
+    further_bytes: usize,
+) -> Bytes {
     let mut bytes = Vec::from(envelope(group, kind, &[]));
-    bytes.reserve(SMALL_REQUEST_BYTES);
+    bytes.reserve(SMALL_REQUEST_BYTES + further_bytes);
     codec::encode_into(WIRE_VERSION, request, &mut bytes);
     bytes.into()
 }
 
 /// Decodes the output of [`envelope`]. Returns `None` if the request is too short or has an unknown kind.
 pub(crate) fn open_envelope(mut bytes: Bytes) -> Option<(GroupId, Kind, Bytes)> {
-    if bytes.len() < 9 {
-        return None;
-    }
-    let body = bytes.split_off(9);
-    let group = u64::from_le_bytes(bytes[..8].try_into().ok()?);
-    Some((GroupId(group), Kind::from_byte(bytes[8])?, body))
+    let (group, kind) = peek_envelope(&bytes)?;
+    Some((group, kind, bytes.split_off(ENVELOPE_BYTES)))
+}
+
+/// Returns the group and the kind of a request, without opening its envelope.
+pub(crate) fn peek_envelope(bytes: &[u8]) -> Option<(GroupId, Kind)> {
+    let (group, rest) = bytes.split_first_chunk()?;
+    Some((GroupId(u64::from_le_bytes(*group)), Kind::from_byte(*rest.first()?)?))
 }
 
 /// A part of a snapshot. The parts are stored in order, and the last one makes the receiver install the snapshot.

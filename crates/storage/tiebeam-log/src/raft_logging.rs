@@ -12,6 +12,8 @@ use std::time::Duration;
 
 use futures::future::{BoxFuture, Either};
 use openraft::{AsyncRuntime, OptionalSend};
+use tiebeam_world::shards::spawn_in_group;
+use tiebeam_world::{Task, TaskError};
 use tracing::level_filters::LevelFilter;
 use tracing::span::{Attributes, Id, Record};
 use tracing::subscriber::Interest;
@@ -108,13 +110,13 @@ impl Subscriber for Filter {
     fn exit(&self, _: &Id) {}
 }
 
-/// openraft's runtime on tokio, whose tasks are [`filtered`].
+/// openraft's runtime on tokio, whose tasks are [`filtered`] and stay with those of their replica.
 #[derive(Debug)]
 pub(crate) struct FilteredRuntime(Tokio);
 
 impl AsyncRuntime for FilteredRuntime {
-    type JoinError = <Tokio as AsyncRuntime>::JoinError;
-    type JoinHandle<T: OptionalSend + 'static> = <Tokio as AsyncRuntime>::JoinHandle<T>;
+    type JoinError = TaskError;
+    type JoinHandle<T: OptionalSend + 'static> = Task<T>;
     type Sleep = <Tokio as AsyncRuntime>::Sleep;
     type Instant = <Tokio as AsyncRuntime>::Instant;
     type TimeoutError = <Tokio as AsyncRuntime>::TimeoutError;
@@ -132,7 +134,7 @@ impl AsyncRuntime for FilteredRuntime {
     {
         // Boxed, because `filtered` has room for its future more than once.
         let task: BoxFuture<'static, T::Output> = Box::pin(filtered(Box::pin(future)));
-        Tokio::spawn(task)
+        spawn_in_group("log.raft", task)
     }
 
     fn sleep(duration: Duration) -> Self::Sleep {
@@ -152,7 +154,7 @@ impl AsyncRuntime for FilteredRuntime {
     }
 
     fn is_panic(join_error: &Self::JoinError) -> bool {
-        Tokio::is_panic(join_error)
+        matches!(join_error, TaskError::Panicked(_))
     }
 
     fn thread_rng() -> Self::ThreadLocalRng {

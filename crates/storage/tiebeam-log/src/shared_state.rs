@@ -1,12 +1,15 @@
 use std::any::Any;
 use std::io;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, OnceLock, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use bytes::Bytes;
+use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 use tiebeam_state_store::Rewrite;
 use tiebeam_wire::checksum::{crc32c, extend};
-use tiebeam_world::{error_chain, read_lock, write_lock};
+use tiebeam_world::error_chain;
+use tiebeam_world::shards::may_block;
 use tokio::sync::{Notify, watch};
 
 use crate::compaction::SnapshotProgress;
@@ -16,12 +19,18 @@ use crate::snapshot::Meta;
 use crate::state_machine::{AnyStateMachine, StateMachine};
 use crate::stored::StoreFiles;
 
+/// How long the other groups of a thread wait with one that waits for its state. Restoring a snapshot holds the lock
+/// for seconds, and so may a user's read.
+const BRIEF_WAIT: Duration = Duration::from_millis(2);
+
 /// Encodes a state as it was when this function was made, and writes the files that it refers to.
 pub(crate) type FrozenState = Box<dyn FnOnce() -> io::Result<Vec<u8>> + Send>;
 
 /// The state of a group, shared by the group's handle and its Raft core.
 pub(crate) struct SharedState {
     state: RwLock<Box<dyn AnyStateMachine>>,
+    /// How many threads have waited for `state` for longer than [`BRIEF_WAIT`].
+    long_waits: AtomicUsize,
     /// The number of applied entries: the Raft index of the last one plus one.
     applied: watch::Sender<u64>,
     /// The last [`StateMachine::peek_version`], and how often waiting requests were woken.
@@ -43,6 +52,7 @@ impl SharedState {
     pub(crate) fn new(state: Box<dyn AnyStateMachine>) -> Self {
         Self {
             state: RwLock::new(state),
+            long_waits: AtomicUsize::new(0),
             applied: watch::Sender::new(0),
             answer_changes: watch::Sender::default(),
             peek_waiters: PeekWaiters::default(),
@@ -54,10 +64,10 @@ impl SharedState {
         }
     }
 
-    // A panic under the lock stops the group (openraft reports it as fatal), so a poisoned state is never served: the
+    // A panic under the lock stops the group (openraft reports it as fatal), so a broken state is never served: the
     // group is rebuilt from the log with a new `SharedState`.
     pub(crate) fn read(&self) -> RwLockReadGuard<'_, Box<dyn AnyStateMachine>> {
-        read_lock(&self.state)
+        self.state.try_read_for(self.patience()).unwrap_or_else(|| self.wait_long(|| self.state.read()))
     }
 
     /// Reads the state as its own type `S`.
@@ -68,7 +78,19 @@ impl SharedState {
     }
 
     fn write(&self) -> RwLockWriteGuard<'_, Box<dyn AnyStateMachine>> {
-        write_lock(&self.state)
+        self.state.try_write_for(self.patience()).unwrap_or_else(|| self.wait_long(|| self.state.write()))
+    }
+
+    /// Returns no time while others wait for the lock in vain, or each further request would hold up the shard again.
+    fn patience(&self) -> Duration {
+        if self.long_waits.load(Ordering::Relaxed) == 0 { BRIEF_WAIT } else { Duration::ZERO }
+    }
+
+    fn wait_long<Guard>(&self, lock: impl FnOnce() -> Guard) -> Guard {
+        self.long_waits.fetch_add(1, Ordering::Relaxed);
+        let guard = may_block(lock);
+        self.long_waits.fetch_sub(1, Ordering::Relaxed);
+        guard
     }
 
     pub(crate) fn replace(&self, state: Box<dyn AnyStateMachine>) {

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use tiebeam_wire::ClusterVersion;
 use tiebeam_world::ClusterClock;
+use tiebeam_world::shards::may_block;
 
 use crate::external::ExternalData;
 use crate::peek_waiters::PeekWaiters;
@@ -161,6 +162,12 @@ pub trait StateMachine: Send + Sync + 'static {
         None
     }
 
+    /// Returns whether commands and queries take a few milliseconds at most. Then they run on a thread that other groups
+    /// and the node's connections wait for, which is faster. Default: false, so that they may take any time.
+    fn is_brief(&self) -> bool {
+        false
+    }
+
     /// Encodes the whole state for [`StateMachine::restore`].
     fn snapshot(&self) -> Vec<u8>;
 
@@ -206,14 +213,19 @@ pub(crate) trait AnyStateMachine: Any + Send + Sync {
     fn restore(&mut self, snapshot: &[u8]) -> Result<(), RestoreError>;
 }
 
+/// Calls a method of a state machine.
+fn run<T>(is_brief: bool, method: impl FnOnce() -> T) -> T {
+    if is_brief { method() } else { may_block(method) }
+}
+
 impl<S: StateMachine> AnyStateMachine for S {
     fn try_apply(&mut self, term: u64, index: u64, command: &Bytes) -> Result<Bytes, UnknownCommand> {
         self.set_term(term);
-        StateMachine::try_apply(self, index, command)
+        run(self.is_brief(), || StateMachine::try_apply(self, index, command))
     }
 
     fn prepare(&self, command: Bytes, version: ClusterVersion, clock: &ClusterClock) -> Result<Bytes, Bytes> {
-        StateMachine::prepare(self, command, version, clock)
+        run(self.is_brief(), || StateMachine::prepare(self, command, version, clock))
     }
 
     fn sequence(&self, command: &Bytes) -> Option<CommandSequence> {
@@ -225,11 +237,11 @@ impl<S: StateMachine> AnyStateMachine for S {
     }
 
     fn query(&self, request: &[u8]) -> Bytes {
-        StateMachine::query(self, request)
+        run(self.is_brief(), || StateMachine::query(self, request))
     }
 
     fn peek(&self, request: &[u8]) -> Option<Bytes> {
-        StateMachine::peek(self, request)
+        run(self.is_brief(), || StateMachine::peek(self, request))
     }
 
     fn peek_version(&self) -> Option<u64> {
@@ -265,7 +277,7 @@ impl<S: StateMachine> AnyStateMachine for S {
     }
 
     fn freeze(&self) -> Frozen {
-        Box::new(StateMachine::freeze(self))
+        Box::new(may_block(|| StateMachine::freeze(self)))
     }
 
     fn restore(&mut self, snapshot: &[u8]) -> Result<(), RestoreError> {

@@ -4,7 +4,6 @@
 
 mod entry;
 
-use std::collections::BTreeMap;
 use std::fmt::{self, Debug};
 use std::io;
 use std::ops::{Bound, RangeBounds};
@@ -21,7 +20,10 @@ use tiebeam_storage::{BlobPosition, GroupLog, ReadError, StateSlot};
 use tiebeam_wire::{NodeId, codec};
 use tokio::sync::oneshot;
 
+pub(crate) use self::entry::decode_append;
+#[cfg(test)]
 pub(crate) use self::entry::entry_from_disk;
+use self::entry::{decode_entry, encode_entry};
 use crate::checkpoints::wait_until_flushed;
 use crate::external::ExternalData;
 use crate::type_config::{Command, Entry, LogId, RaftTypes, Vote};
@@ -79,7 +81,7 @@ impl Store {
         if from >= end {
             return Ok(Vec::new());
         }
-        let entries = self.log.read(from..end, bytes_max).map_err(|error| match error {
+        let entries = self.log.read_split(from..end, bytes_max).map_err(|error| match error {
             ReadError::Io { path, source } if is_shortage(&source) => {
                 // Returned unchanged, because the caller can wait for the system.
                 tracing::debug!(path = %path.display(), %source, "segment can't be read yet");
@@ -87,7 +89,7 @@ impl Store {
             }
             error => io::Error::other(error),
         })?;
-        entries.iter().map(|entry| entry_from_disk(&entry.payload)).collect()
+        entries.into_iter().map(decode_entry).collect()
     }
 
     pub(crate) fn is_cached(&self, from: u64, bytes_max: usize) -> bool {
@@ -310,21 +312,18 @@ impl RaftLogStorage<RaftTypes> for Store {
     {
         // All other writes are awaited or follow from an append, so this bounds the queue.
         std::future::poll_fn(|cx| self.log.poll_room(cx)).await;
-        let mut blobs = BTreeMap::new();
+
         let encode = |entry: Entry| {
-            let index = storage_index(entry.log_id.index());
-            let payload = to_disk(&entry);
-            if let (Some(external), EntryPayload::Normal(Command(command))) = (&self.external, &entry.payload) {
-                debug_assert!(payload.ends_with(command), "an encoded entry ends with its command");
-                blobs.extend(external.blob_of(command).map(|blob| (index, blob)));
-            }
-            tiebeam_storage::Entry { index, payload }
+            let blob = match (&self.external, &entry.payload) {
+                (Some(external), EntryPayload::Normal(Command(command))) => external.blob_of(command),
+                _ => None,
+            };
+            (encode_entry(&entry), blob)
         };
-        let entries = entries.into_iter().map(encode).collect();
         let done = move |result: Result<(), tiebeam_storage::WriteError>| {
             callback.io_completed(result.map_err(io::Error::other));
         };
-        self.log.append_with_blobs(entries, |entry| blobs.remove(&entry.index), done).map_err(io::Error::other)
+        self.log.append_split(entries.into_iter().map(encode), done).map_err(io::Error::other)
     }
 
     async fn truncate_after(&mut self, last_log_id: Option<LogId>) -> io::Result<()> {

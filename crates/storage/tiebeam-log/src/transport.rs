@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use tiebeam_cluster::Exclusions;
+use tiebeam_cluster::{Exclusions, RequestPlacer};
 use tiebeam_wire::{ClusterVersion, Incarnation, NodeId, Role};
 use tiebeam_world::ClusterClock;
 
@@ -72,6 +72,10 @@ pub trait Transport: Send + Sync + 'static {
 
     /// Installs the handler of a channel, in place of an earlier one.
     fn serve(&self, channel: Channel, handler: Handler);
+
+    /// Lets `placer` choose the thread that calls the handler of a channel. Default: the handler finds its thread itself,
+    /// which takes another task.
+    fn place(&self, _channel: Channel, _placer: RequestPlacer) {}
 
     /// Calls `lost` whenever the connection to a node is lost.
     fn on_loss(&self, lost: LossHandler);

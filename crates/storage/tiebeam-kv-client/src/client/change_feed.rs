@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use tiebeam_log::{Client, Route};
 use tiebeam_world::lock;
+use tiebeam_world::shards::TaskGroup;
 use tokio::sync::mpsc;
 
 use super::TIMEOUT;
@@ -78,7 +79,8 @@ impl ChangeFeed {
             Some(_) => {}
             None => {
                 state.delivered = Some(seen);
-                drop(tiebeam_world::spawn("kv.change_feed", Arc::clone(self).run(seen)));
+                // Most changes concern no watch. On a shard they wake no worker.
+                drop(TaskGroup::movable().spawn("kv.change_feed", Box::pin(Arc::clone(self).run(seen))));
             }
         }
         let (sender, changes) = mpsc::channel(QUEUED_REVISIONS_MAX);

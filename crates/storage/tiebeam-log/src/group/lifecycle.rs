@@ -48,7 +48,7 @@ impl Started {
         let machine = StateMachineAdapter::open(
             Arc::clone(shared),
             parts.snapshots.clone(),
-            parts.wal.group(id),
+            parts.log.clone(),
             parts.config.clone(),
         )
         .await
@@ -74,7 +74,7 @@ impl Started {
             batch_wait: parts.config.heartbeat_interval / 5,
             is_peeked: shared.read().is_peeked(),
         };
-        let store = Store::new(parts.wal.group(id), parts.config.append_bytes_max);
+        let store = Store::new(parts.log.clone(), parts.config.append_bytes_max);
         let store = store.with_external(shared.read().external());
 
         let (lent, machine) = LentMachine::new(machine);
@@ -194,7 +194,7 @@ impl Replica {
             if let Some(state) = before
                 && !self.shared.snapshots.is_building()
                 && !self.slot.is_used()
-                && wait_until_flushed(&self.parts.wal.group(self.id)).await
+                && wait_until_flushed(&self.parts.log).await
                 && self.is_quiesced()
                 && self.idle_state() == before
                 && self.slot.hibernate()

@@ -295,7 +295,7 @@ impl Replica {
         while let Some(answer) = answers.next().await {
             if answer.is_some() {
                 // Dropping the other requests would cancel them.
-                drop(tiebeam_world::spawn("log.ask", answers.count()));
+                drop(self.tasks().spawn("log.ask", Box::pin(answers.count())));
                 return true;
             }
         }

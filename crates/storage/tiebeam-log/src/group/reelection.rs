@@ -67,7 +67,7 @@ impl Replica {
         }
 
         // Dropping the other requests would cancel them.
-        drop(tiebeam_world::spawn("log.ask", answers.count()));
+        drop(self.tasks().spawn("log.ask", Box::pin(answers.count())));
         true
     }
 }

@@ -7,6 +7,8 @@
 //! 3. Once a majority has synced it, each replica applies it to its state machine (`state_machine_adapter.rs`).
 //! 4. The leader's state machine returns the reply, which completes `propose`.
 //!
+//! All of that runs on one thread, apart from the sync ([`Parts::tasks`]).
+//!
 //! An idle replica first *quiesces*, which stops its timers (`quiesce.rs`), and later *hibernates*, which ends its core
 //! (`lifecycle.rs`). A request undoes both. The other files of this folder each add one concern to [`Replica`].
 
@@ -20,8 +22,9 @@ use futures::future::BoxFuture;
 use openraft::ReadPolicy;
 use openraft::errors::{ClientWriteError, Fatal, ForwardReason, LinearizableReadError, RaftError};
 use tiebeam_metrics::Histogram;
-use tiebeam_storage::{Blocked, SnapshotStore, Wal};
+use tiebeam_storage::{Blocked, GroupLog, SnapshotStore, Wal};
 use tiebeam_wire::{GroupId, Instant, NodeId};
+use tiebeam_world::shards::TaskGroup;
 use tiebeam_world::{TaskGuard, lock};
 use tokio::sync::{Notify, OwnedSemaphorePermit, watch};
 use tracing::{Instrument as _, Span};
@@ -72,11 +75,15 @@ pub(super) const LINEARIZE_TIMEOUT: Duration = Duration::from_secs(2);
 pub(crate) struct Parts {
     /// The node on which the replica runs.
     pub(crate) node: NodeId,
+    /// Keeps the core, the replica's own tasks and its requests on one thread.
+    pub(crate) tasks: TaskGroup,
     /// The members that the replica was opened with: the group's founders, unless it joins an existing group.
     pub(crate) members: Vec<NodeId>,
     pub(crate) config: GroupConfig,
     /// The log that all groups of the node share.
     pub(crate) wal: Arc<Wal>,
+    /// The group's part of it. Looking that up would take a lock that all groups share.
+    pub(crate) log: GroupLog,
     pub(crate) snapshots: SnapshotStore,
     /// Counts the node's replicas that still catch up, and knows whether the node may serve.
     pub(crate) recovery: Arc<Recovery>,
@@ -118,7 +125,7 @@ pub(crate) struct Replica {
     /// The newest leader that it has known. Unlike `leadership`, this stays during an election.
     last_leader: Mutex<Option<NodeId>>,
     /// Dropping a guard ends its task.
-    tasks: Mutex<Vec<TaskGuard>>,
+    guards: Mutex<Vec<TaskGuard>>,
     /// The snapshot that is being received, if any.
     pub(super) incoming: tokio::sync::Mutex<Option<IncomingSnapshot>>,
     /// Notified whenever a chunk takes its turn at `incoming`.
@@ -182,7 +189,7 @@ impl Replica {
         }
 
         let shared = Arc::new(SharedState::new((parts.new_state)()));
-        let store = Store::new(parts.wal.group(id), parts.config.append_bytes_max);
+        let store = Store::new(parts.log.clone(), parts.config.append_bytes_max);
         // A new replica gets entries as soon as its core runs.
         let has_led = store.has_led(parts.node);
         let has_log = store.count() > 0;
@@ -190,7 +197,8 @@ impl Replica {
         tracing::debug!(group = %id, first = store.first(), entries = store.count(), has_led, "opening a replica");
 
         // The core's task inherits this span, unless openraft's lines are `filtered`.
-        let core = Started::from_disk(id, &parts, &shared).instrument(group_span(id)).await?;
+        let start = Started::from_disk(id, &parts, &shared).instrument(group_span(id));
+        let core = parts.tasks.scope(Box::pin(start)).await?;
         // The first leader of a new group is no change, nor is a leader that continues after its restart.
         let last_leader = (has_led || !has_log).then_some(parts.node);
         let replica = Arc::new(Self::new(id, parts, shared, core.raft.clone(), last_leader));
@@ -209,7 +217,7 @@ impl Replica {
             last_membership: watch::Sender::default(),
             leadership: watch::Sender::new(Leadership::default()),
             last_leader: Mutex::new(last_leader),
-            tasks: Mutex::default(),
+            guards: Mutex::default(),
             incoming: tokio::sync::Mutex::default(),
             chunk_turns: Notify::new(),
             append_order: AppendOrder::default(),
@@ -260,11 +268,15 @@ impl Replica {
             tasks.push(self.spawn("log.timers", async move { replica.run_timers().await }));
         }
 
-        *lock(&self.tasks) = tasks;
+        *lock(&self.guards) = tasks;
     }
 
     fn spawn(&self, name: &'static str, task: impl Future<Output = ()> + Send + 'static) -> TaskGuard {
-        tiebeam_world::spawn(name, task.instrument(group_span(self.id))).into_guard()
+        self.tasks().spawn(name, task.instrument(group_span(self.id)).boxed()).into_guard()
+    }
+
+    pub(crate) const fn tasks(&self) -> &TaskGroup {
+        &self.parts.tasks
     }
 
     /// Lets the node's next replica start once this one has a leader, or has waited for [`STARTING_TIME_MAX`].
@@ -277,7 +289,7 @@ impl Replica {
     pub(crate) fn stop(&self) -> BoxFuture<'_, ()> {
         async move {
             tracing::debug!(group = %self.id, "stopping a replica");
-            let tasks = std::mem::take(&mut *lock(&self.tasks));
+            let tasks = std::mem::take(&mut *lock(&self.guards));
             futures::future::join_all(tasks.into_iter().map(TaskGuard::stop)).await;
 
             self.publish(Leadership {
@@ -305,7 +317,7 @@ impl Replica {
 
     /// Returns this group's part of the write-ahead log, as Raft's entries and votes. Cheap.
     pub(crate) fn store(&self) -> Store {
-        Store::new(self.parts.wal.group(self.id), self.parts.config.append_bytes_max)
+        Store::new(self.parts.log.clone(), self.parts.config.append_bytes_max)
     }
 
     pub(crate) fn watch_leadership(&self) -> watch::Receiver<Leadership> {

@@ -30,7 +30,7 @@ use crate::progress::while_progressing;
 use crate::raft_logging::filtered;
 use crate::raft_wire::{AppendAnswer, Candidacy};
 use crate::snapshot::{IncomingSnapshot, Snapshot, SnapshotData, openraft_snapshot};
-use crate::store::to_disk;
+use crate::store::{decode_append, to_disk};
 use crate::transport::Asker;
 use crate::type_config::{RaftTypes, Vote};
 
@@ -48,12 +48,13 @@ const FETCH_TIMEOUT: Duration = Duration::from_secs(20);
 impl Replica {
     /// Answers a request of another replica. The order of the arms matters: questions are answered even before this
     /// replica takes part, and votes, snapshots and transfers are refused while its disk hangs.
-    pub(crate) async fn serve_raft(&self, kind: Kind, from: NodeId, body: &[u8]) -> Result<Bytes, Refusal> {
+    pub(crate) async fn serve_raft(&self, kind: Kind, from: NodeId, body: &Bytes) -> Result<Bytes, Refusal> {
         self.parts.recovery.check_serving()?;
         if matches!(kind, Kind::Append | Kind::NextAppend | Kind::Vote | Kind::PreVote | Kind::SnapshotChunk) {
             self.refuse_earlier_group().await?;
         }
 
+        let append = || decode_append(WIRE_VERSION, body).map_err(Refusal::Undecodable);
         match kind {
             Kind::HasLog => Ok(codec::encode(WIRE_VERSION, &!self.store().is_blank()).into()),
             Kind::Applied => Ok(codec::encode(WIRE_VERSION, &*self.shared.applied().borrow()).into()),
@@ -82,8 +83,8 @@ impl Replica {
                 }
                 Ok(codec::encode(WIRE_VERSION, &is_from_leader).into())
             }
-            Kind::Append => self.serve_append(decode_request(body)?, from).await,
-            Kind::NextAppend => Box::pin(self.serve_next_append(decode_request(body)?, from)).await,
+            Kind::Append => self.serve_append(append()?, from).await,
+            Kind::NextAppend => Box::pin(self.serve_next_append(append()?, from)).await,
             _ if self.parts.wal.is_hung() => Err(Refusal::DiskHangs),
             Kind::Vote => self.serve_candidate(kind, decode_request(body)?).await,
             // A quiesced replica got no heartbeats, so it can't tell whether there is a leader. If there is one, it
@@ -186,7 +187,11 @@ impl Replica {
     pub(crate) async fn serve_group(&self, kind: Kind, asker: Asker, body: Bytes) -> Result<Bytes, Refusal> {
         self.parts.recovery.check_serving()?;
 
+        // A follower that restores a snapshot holds its state's lock for long. Each request would take a thread.
+        let is_installing = self.shared.is_installing.load(Ordering::Acquire);
         let reply = match kind {
+            Kind::Propose if is_installing => GroupReply::NotLeader(self.leadership().leader),
+            Kind::Peek if is_installing => GroupReply::Unavailable("replica installs a snapshot".to_owned()),
             Kind::Propose => {
                 let reply = while_progressing(self.propose_or_batch(body), PROPOSE_TIMEOUT, || self.is_replicating());
                 reply.await.unwrap_or_else(|| self.not_committed_in_time())

@@ -23,7 +23,7 @@ use super::follower::{RpcError, decode_answer};
 use super::window;
 use crate::commit_delay::command_bytes;
 use crate::followers::Sending;
-use crate::message::{Kind, encode_request};
+use crate::message::{Kind, encode_large_request};
 use crate::raft_wire::AppendAnswer;
 use crate::transport::TransportError;
 use crate::type_config::RaftTypes;
@@ -33,6 +33,9 @@ const APPEND_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The bandwidth for which the usual time of a transfer is computed.
 const LINK_BYTES_PER_SECOND: usize = 128 * 1024;
+
+/// Room for all of an entry but its command.
+const ENTRY_HEAD_BYTES: usize = 40;
 
 type Append = AppendEntriesRequest<RaftTypes>;
 type Outcome = Result<AppendResult<RaftTypes>, RpcError>;
@@ -172,7 +175,8 @@ impl<S: Stream<Item = Append>> Pipeline<'_, S> {
         append: Append,
         permit: Option<OwnedSemaphorePermit>,
     ) -> BoxFuture<'static, Answered> {
-        let body = encode_request(self.client.follower.group, kind, &append);
+        let entries_bytes = append.entries.iter().map(|entry| ENTRY_HEAD_BYTES + command_bytes(entry)).sum();
+        let body = encode_large_request(self.client.follower.group, kind, &append, entries_bytes);
         let bytes = body.len();
         self.bytes += bytes;
         self.entries += append.entries.len();

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use tiebeam_cluster::{Cluster, Exclusions, MemberEvent, RequestError, Service};
+use tiebeam_cluster::{Cluster, Exclusions, MemberEvent, RequestError, RequestPlacer, Service, place_requests};
 use tiebeam_wire::{ClusterVersion, Incarnation, NodeId};
 use tiebeam_world::ClusterClock;
 
@@ -45,6 +45,10 @@ impl Transport for Cluster {
             handler(Asker { node: peer.node, role: peer.role }, body)
         };
         Self::serve(self, channel.service(), Arc::new(serve));
+    }
+
+    fn place(&self, channel: Channel, placer: RequestPlacer) {
+        place_requests(self, channel.service(), placer);
     }
 
     fn on_loss(&self, lost: LossHandler) {

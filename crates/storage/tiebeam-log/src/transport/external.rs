@@ -9,12 +9,12 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use tiebeam_cluster::probe::{Probe, ProbeAnswer};
 use tiebeam_cluster::{Cluster, Service};
-use tiebeam_net::{AdminConnector, Features, Peer, RequestError, Tier};
+use tiebeam_net::{AdminConnector, Features, PartitionCount, Peer, RequestError, Tier};
 use tiebeam_wire::{ClusterVersion, NodeId, Role};
 
 use super::{Channel, Handler, LossHandler, Transport, TransportError};
 use crate::Client;
-use crate::client::LACKS_DURABLE;
+use crate::client::{LACKS_DURABLE, OTHER_PARTITION_COUNT};
 
 /// Stands in errors for whichever node the program is connected to. 0 is no node's id.
 const ANY_NODE: NodeId = NodeId(0);
@@ -26,6 +26,8 @@ pub struct ExternalTransport {
     /// Set once the cluster has the newest version, which never falls.
     newest: OnceLock<ClusterVersion>,
     needs_durable: bool,
+    /// The number of partitions by which the caller has chosen the group, if it has.
+    partitions: Option<PartitionCount>,
 }
 
 impl ExternalTransport {
@@ -38,13 +40,27 @@ impl ExternalTransport {
     /// As [`ExternalTransport::new`], but shares the connector with other users.
     #[must_use]
     pub const fn sharing(connector: Arc<AdminConnector>) -> Self {
-        Self { connector, newest: OnceLock::new(), needs_durable: false }
+        Self { connector, newest: OnceLock::new(), needs_durable: false, partitions: None }
     }
 
     /// Makes all requests to groups fail at once if the cores lack the feature `durable`.
     #[must_use]
     pub fn requiring_durable(self) -> Self {
         Self { needs_durable: true, ..self }
+    }
+
+    /// Refuses all requests if the cluster has another number of partitions of workflows.
+    #[must_use]
+    pub fn expecting_partitions(self, partitions: PartitionCount) -> Self {
+        Self { partitions: Some(partitions), ..self }
+    }
+
+    fn check_partitions(&self, peer: &Peer) -> Result<(), TransportError> {
+        let actual = PartitionCount::of_peer(peer.agreed().features);
+        let Some(expected) = self.partitions.filter(|expected| *expected != actual) else { return Ok(()) };
+        let reason =
+            format!("the cluster has {actual} partitions of workflows, not {expected}; {OTHER_PARTITION_COUNT}");
+        Err(TransportError::Refused { node: peer.node(), reason })
     }
 
     async fn check_tier(&self, peer: &Peer, timeout: Duration) -> Result<(), TransportError> {
@@ -87,6 +103,7 @@ impl ExternalTransport {
     async fn send(&self, addressed: NodeId, body: Bytes, timeout: Duration) -> Result<Bytes, TransportError> {
         let begun = tiebeam_world::now();
         let peer = self.connect(addressed, timeout).await?;
+        self.check_partitions(&peer)?;
         self.check_tier(&peer, timeout.saturating_sub(tiebeam_world::now().since(begun))).await?;
         let mut request = BytesMut::with_capacity(8 + body.len());
         request.put_u64_le(addressed.0);

@@ -24,5 +24,6 @@ mod slow_links;
 mod snapshot;
 mod stalled_disk;
 mod stored;
+mod threads;
 mod unknown_command;
 mod wait;
