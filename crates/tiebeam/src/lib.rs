@@ -557,8 +557,8 @@ pub use tiebeam_macros::workflow;
 #[cfg(feature = "cluster")]
 #[doc(inline)]
 pub use tiebeam_node::{
-    AdminConnectorError, AppError, Node, NodeBuilder, NodeCtx, ProgramError, ReloadError, StartError, collect_metrics,
-    telemetry,
+    AdminConnectorError, AppError, ConnectError, Node, NodeBuilder, NodeCtx, ProgramError, ReloadError, StartError,
+    collect_metrics, telemetry,
 };
 #[cfg(feature = "durable")]
 #[doc(inline)]

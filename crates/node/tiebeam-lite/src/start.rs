@@ -31,6 +31,9 @@ pub(crate) struct Args {
     /// Found a cluster with this name, of at most 16 lower-case letters, digits or hyphens. For the first host only.
     #[arg(long, value_name = "CLUSTER", conflicts_with_all = ["join", "token_file", "temporary"])]
     new: Option<String>,
+    /// The new cluster's number of partitions of workflows and durable actors, if 16 are too few. It can't change later.
+    #[arg(long, value_name = "COUNT", requires = "new", value_parser = partition_count)]
+    workflow_partitions: Option<u32>,
     /// Join the cluster of these cores: ADDRESS or NAME, separated by commas; the default port is 4401. The token is in
     /// TIEBEAM_TOKEN or in --token-file, and decides whether this node is a core or an edge.
     #[arg(long, value_name = "CORES", value_delimiter = ',', value_parser = address::with_port(4401))]
@@ -104,7 +107,7 @@ fn set_up(args: &Args, dir: &NodeDirectory) -> Result<()> {
         Some(cluster) => {
             let address = first_node::check(cluster, &options)?;
             let _lock = dir.claim()?;
-            dir.commit(first_node::found(dir, cluster, &address, &options)?, args)
+            dir.commit(first_node::found(dir, cluster, args.workflow_partitions, &address, &options)?, args)
         }
         None if !args.join.is_empty() => {
             let token = further_node::read_token(args)?;
@@ -124,6 +127,11 @@ fn check_agreement(args: &Args, config: &Config, dir: &NodeDirectory) -> Result<
     let advertise = args.advertise.as_ref().map(|typed| HostPort::parse(typed, Some(listen.quic.port())));
     let differences = [
         ("new", "cluster.name", args.new.as_ref().is_some_and(|name| *name != cluster.name)),
+        (
+            "workflow-partitions",
+            "cluster.workflow_partitions",
+            args.workflow_partitions.is_some_and(|count| count != cluster.workflow_partitions),
+        ),
         ("temporary", "node.temporary", args.temporary && !node.is_temporary()),
         ("zone", "node.zone", args.zone.as_ref().is_some_and(|zone| *zone != node.zone)),
         ("advertise", "listen.advertise", advertise.transpose()?.is_some_and(|at| at.to_string() != listen.advertise)),
@@ -139,6 +147,11 @@ fn check_agreement(args: &Args, config: &Config, dir: &NodeDirectory) -> Result<
             dir.config_file().display()
         ),
     }
+}
+
+fn partition_count(text: &str) -> Result<u32> {
+    let count = text.parse().ok().filter(|count| [16, 32, 64, 128, 256].contains(count));
+    count.context("expected 16, 32, 64, 128 or 256")
 }
 
 /// Replaces this process by `tiebeam node run`, so that neither the node nor its programs have the token.

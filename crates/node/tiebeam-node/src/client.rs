@@ -5,11 +5,12 @@ use tiebeam_durable::{Actors, Durable, DurableActors};
 use tiebeam_kv::Kv;
 use tiebeam_kv::settings::Settings;
 use tiebeam_log::{ExternalTransport, Route};
-use tiebeam_net::{AdminConnector, AdminConnectorError, Cookie, Credentials};
+use tiebeam_net::{AdminConnector, AdminConnectorError, Cookie, Credentials, PartitionCount};
 use tiebeam_topics::Topics;
 use tiebeam_wire::{GroupId, NodeId};
 use tiebeam_workflow::Workflows;
 
+use crate::error::ConnectError;
 use crate::handle::durable::{partition_routes, workflows};
 
 /// A client for programs that aren't nodes. It has the same interface to keys, settings, topics and workflows as a
@@ -46,15 +47,40 @@ impl Client {
     /// Makes a client. `nodes` are addresses on which nodes listen for each other. The client connects with its first
     /// request. `credentials` must be an administrator's, so the client has all rights of an administrator.
     ///
-    /// Must be called on a tokio runtime.
+    /// Must be called on a tokio runtime. If the cluster has more than 16 partitions of workflows, use
+    /// [`Client::connect`]; this client's requests to workflows and durable actors would be refused.
     ///
     /// # Errors
     /// Returns [`AdminConnectorError`].
     pub fn new(credentials: Credentials, cookie: Cookie, nodes: Vec<SocketAddr>) -> Result<Self, AdminConnectorError> {
         let name = Arc::from(&*credentials.identity().name);
-        let connector = Arc::new(AdminConnector::new(credentials, cookie, nodes)?);
+        let connector = AdminConnector::new(credentials, cookie, nodes)?;
+        Ok(Self::with(name, connector, PartitionCount::DEFAULT))
+    }
+
+    /// As [`Client::new`], but connects at once, and learns how many partitions of workflows the cluster has.
+    ///
+    /// # Errors
+    /// Returns [`ConnectError`].
+    pub async fn connect(
+        credentials: Credentials,
+        cookie: Cookie,
+        nodes: Vec<SocketAddr>,
+    ) -> Result<Self, ConnectError> {
+        let name = Arc::from(&*credentials.identity().name);
+        let connector = AdminConnector::new(credentials, cookie, nodes)?;
+
+        let peer = connector.peer().await.map_err(|refusal| ConnectError::Refused { reason: refusal.to_string() })?;
+        Ok(Self::with(name, connector, PartitionCount::of_peer(peer.agreed().features)))
+    }
+
+    fn with(name: Arc<str>, connector: AdminConnector, partitions: PartitionCount) -> Self {
+        let connector = Arc::new(connector);
         let transport = ExternalTransport::sharing(Arc::clone(&connector));
         let client = tiebeam_log::Client::new(Arc::new(transport.clone().requiring_durable()));
+        let partitioned = transport.clone().requiring_durable().expecting_partitions(partitions);
+        let partitioned = tiebeam_log::Client::new(Arc::new(partitioned));
+
         // The node that forwards a request chooses the replica, since a client doesn't know the layout. 0 is no node's
         // id.
         let replicas = vec![NodeId(0)];
@@ -62,12 +88,14 @@ impl Client {
         let program_kv = Kv::new(tiebeam_log::Client::new(Arc::new(transport)), meta.clone());
         // Topics are declared in keys, which cores without topics would store too.
         let kv = Kv::new(client.clone(), meta);
-        let workflows = workflows(client.clone(), &replicas, kv.clone());
-        let durable_actors = DurableActors::new(client.clone(), partition_routes(&replicas));
+
+        let routes = partition_routes(partitions.get(), &replicas);
+        let workflows = workflows(partitioned.clone(), routes.clone(), kv.clone());
+        let durable_actors = DurableActors::new(partitioned, routes);
         let topics = tiebeam_topic_host::topics_of_client(&name, kv, client, connector);
         #[cfg(feature = "schemas")]
         topics.schemas().install(tiebeam_schema_registry::SchemaCache::new(program_kv.clone()));
-        Ok(Self { name, kv: crate::own_keys::protect(&program_kv), workflows, topics, durable_actors })
+        Self { name, kv: crate::own_keys::protect(&program_kv), workflows, topics, durable_actors }
     }
 
     /// Returns the cluster's keys.

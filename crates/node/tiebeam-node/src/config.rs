@@ -18,6 +18,7 @@ mod loader;
 mod node_section;
 mod otlp;
 mod read;
+mod storage_section;
 #[cfg(test)]
 mod tests;
 
@@ -37,7 +38,7 @@ use tiebeam_cluster::services::WhenCutOff;
 use tiebeam_cluster::{EdgeTopology, Seed};
 #[cfg(feature = "node")]
 pub use tiebeam_model_host::ModelsSection;
-use tiebeam_net::{Cookie, CookieTooShort, DenyList, DenyListEntry, Identity};
+use tiebeam_net::{Cookie, CookieTooShort, DenyList, DenyListEntry, Identity, PartitionCount};
 use tiebeam_resources::Thresholds;
 use tiebeam_subsystem::Section;
 pub use tiebeam_telemetry::MetricsSection;
@@ -55,6 +56,7 @@ pub(crate) use self::loader::{ConfigLoader, ProgramKeys};
 pub use self::node_section::NodeSection;
 pub use self::otlp::{OtlpHeadersSection, TracesSection};
 pub(crate) use self::read::ConfigSource;
+pub use self::storage_section::StorageSection;
 use crate::error::ReloadError;
 #[cfg(feature = "node")]
 pub use crate::subsystems::KafkaSection;
@@ -111,6 +113,8 @@ pub struct Config {
     pub log: LogSection,
     /// `[background]`
     pub background: BackgroundSection,
+    /// `[storage]`
+    pub storage: StorageSection,
     /// The settings of the application `NAME` in a program of your own. Each application defines its own keys. An
     /// application without a section runs only if the program adds it with `NodeBuilder::app`.
     pub apps: BTreeMap<String, toml::Table>,
@@ -124,7 +128,7 @@ impl fmt::Debug for Config {
         debug.field("https", &self.https).field("cluster", &self.cluster).field("join", &self.join);
         debug.field("access", &self.access).field("chaos", &self.chaos).field("resources", &self.resources);
         debug.field("metrics", &self.metrics).field("traces", &self.traces).field("otlp_headers", &self.otlp_headers);
-        debug.field("log", &self.log).field("background", &self.background);
+        debug.field("log", &self.log).field("background", &self.background).field("storage", &self.storage);
         #[cfg(feature = "durable")]
         debug.field("topics", &self.topics).field("tasks", &self.tasks);
         #[cfg(feature = "node")]
@@ -209,6 +213,7 @@ impl HttpsSection {
 /// node that joins by token receives the whole section.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
+#[expect(unnameable_types, reason = "programs know the frozen copy, so this one can get new keys")]
 pub struct ClusterSection {
     /// Name of the cluster, as in the certificates: up to 16 lower-case letters, digits or hyphens. Required.
     pub name: String,
@@ -252,6 +257,9 @@ pub struct ClusterSection {
     /// How long a core may be down before a spare replaces it permanently, or the other cores take over its replicas.
     /// At most a week. With 0, cores are only replaced manually.
     pub replace_after_ms: u64,
+    /// The number of partitions of workflows and durable actors: 16, 32, 64, 128 or 256. Each can keep about one
+    /// processor busy. It must be the same on every node, and can't change after the cluster's first start.
+    pub workflow_partitions: u32,
 }
 
 impl Default for ClusterSection {
@@ -271,7 +279,20 @@ impl Default for ClusterSection {
             lease_ms: 4_000,
             idle_timeout_ms: 3_000,
             replace_after_ms: 600_000,
+            workflow_partitions: 16,
         }
+    }
+}
+
+impl ClusterSection {
+    /// Returns the section for another node, which finds the cluster through `seeds`.
+    pub(crate) fn for_other_node(&self, seeds: Vec<String>) -> toml::Table {
+        let mut section = toml::Table::try_from(Self { seeds, ..self.clone() }).expect("it was read from TOML");
+        // That node may have an older program, which refuses the key.
+        if self.workflow_partitions == PartitionCount::DEFAULT.get() {
+            section.remove("workflow_partitions");
+        }
+        section
     }
 }
 
@@ -294,6 +315,7 @@ impl fmt::Debug for ClusterSection {
             .field("lease_ms", &self.lease_ms)
             .field("idle_timeout_ms", &self.idle_timeout_ms)
             .field("replace_after_ms", &self.replace_after_ms)
+            .field("workflow_partitions", &self.workflow_partitions)
             .finish()
     }
 }

@@ -6,9 +6,10 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
 use serde::{Deserialize, Serialize};
+use tiebeam_net::PartitionCount;
 use tiebeam_storage::disk::{Disk, RealDisk};
 use tiebeam_storage::{BALLAST_FILE, Ballast};
-use tiebeam_wire::{ClusterVersion, Incarnation, NodeId, checksum};
+use tiebeam_wire::{ClusterVersion, GroupId, Incarnation, NodeId, checksum};
 use tiebeam_world::lock;
 
 /// The contents of `node.toml` in the directory, which is updated at each start.
@@ -25,6 +26,11 @@ struct Owner {
     /// this one for an earlier start of it. Files of earlier versions have none, and no single flipped bit can remove
     /// it from a newer file.
     sum: Option<u32>,
+    /// Present once the node has had several logs. Older programs refuse a file with this field; they would take the
+    /// replicas in the further logs for new ones.
+    has_several_logs: Option<bool>,
+    /// Absent if it is 16, the only number that older programs know.
+    workflow_partitions: Option<u32>,
 }
 
 /// The one field of `node.toml` that all later programs keep.
@@ -151,6 +157,28 @@ pub enum DataDirError {
         /// The directory whose file `feature` records the removal.
         dir: PathBuf,
     },
+    /// The directory has the data of a cluster with another number of partitions of workflows.
+    #[error(
+        "cluster.workflow_partitions is {configured}, but the cluster of the data directory {dir} was founded with \
+         {stored}, which can't change"
+    )]
+    PartitionCount {
+        /// The data directory.
+        dir: PathBuf,
+        /// The number that the cluster has.
+        stored: u32,
+        /// The number in the configuration.
+        configured: u32,
+    },
+    /// `storage.logs` is above 1, and the directory's cluster doesn't have version 5 yet.
+    #[error(
+        "data directory {dir} can have several logs only from cluster version 5 on; hint: leave storage.logs at 1 \
+         until all cores are upgraded"
+    )]
+    UpgradeUnfinished {
+        /// The data directory.
+        dir: PathBuf,
+    },
     /// The file `node.toml` is damaged.
     #[error("{path} is damaged: {reason}")]
     Damaged {
@@ -173,7 +201,41 @@ pub(crate) struct Claim {
     _lock: fs::File,
 }
 
+/// Returns the number of partitions of workflows that the node in `dir` has recorded, unless that is 16 or unreadable.
+pub(crate) fn recorded_partition_count(dir: &Path) -> Option<u32> {
+    Owner::read(dir).ok()??.workflow_partitions
+}
+
 impl Claim {
+    /// Records the number of partitions of workflows, or refuses it if the stored `groups` were made for another one.
+    pub(crate) fn keep_partition_count(&mut self, count: u32, groups: &[GroupId]) -> Result<(), DataDirError> {
+        let default = PartitionCount::DEFAULT.get();
+        let stored = self.owner.workflow_partitions.unwrap_or(default);
+        if stored == count {
+            return Ok(());
+        }
+        if !groups.is_empty() {
+            return Err(DataDirError::PartitionCount { dir: self.dir.clone(), stored, configured: count });
+        }
+
+        self.owner.workflow_partitions = Some(count).filter(|count| *count != default);
+        self.owner.write(&self.dir).map_err(|source| DataDirError::Unwritable { dir: self.dir.clone(), source })
+    }
+
+    /// Makes older programs refuse the directory. Call it before further logs are created.
+    pub(crate) fn allow_several_logs(&mut self) -> Result<(), DataDirError> {
+        if self.owner.has_several_logs.is_some() {
+            return Ok(());
+        }
+        // Until the cluster's version is raised, the previous program must be able to take over.
+        if self.dir.join("wal").exists() && self.owner.cluster_version < Some(ClusterVersion::V5) {
+            return Err(DataDirError::UpgradeUnfinished { dir: self.dir.clone() });
+        }
+
+        self.owner.has_several_logs = Some(true);
+        self.owner.write(&self.dir).map_err(|source| DataDirError::Unwritable { dir: self.dir.clone(), source })
+    }
+
     /// Returns the place where the cluster's version is stored.
     pub(crate) fn version_file(&self) -> VersionFile {
         VersionFile { dir: self.dir.clone(), owner: Mutex::new(self.owner.clone()) }
@@ -249,6 +311,8 @@ fn owner(dir: &Path, id: NodeId, cluster: &str) -> Result<Owner, DataDirError> {
             incarnation: wall_clock_s(),
             cluster_version: None,
             sum: None,
+            has_several_logs: None,
+            workflow_partitions: None,
         });
     };
 
@@ -591,5 +655,22 @@ mod tests {
         assert!(matches!(error, DataDirError::InUse { .. }), "{error}");
         drop(running);
         assert_eq!(claim(dir.path(), NodeId(1), "c").unwrap().incarnation, Incarnation(first.0 + 1));
+    }
+
+    #[test]
+    fn several_logs_wait_for_the_upgrade_and_then_keep_older_programs_out() {
+        let dir = tempfile::tempdir().unwrap();
+        let start = || claim(dir.path(), NodeId(1), "shop").unwrap();
+        let is_marked = || fs::read_to_string(dir.path().join(OWNER_FILE)).unwrap().contains("has_several_logs");
+
+        start().version_file().store(ClusterVersion::V4).unwrap();
+        fs::create_dir(dir.path().join("wal")).unwrap();
+        assert!(matches!(start().allow_several_logs(), Err(DataDirError::UpgradeUnfinished { .. })));
+        assert!(!is_marked());
+
+        start().version_file().store(ClusterVersion::V5).unwrap();
+        start().allow_several_logs().unwrap();
+        drop(start());
+        assert!(is_marked());
     }
 }

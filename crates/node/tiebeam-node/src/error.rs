@@ -290,3 +290,19 @@ impl StartError {
         })
     }
 }
+
+/// Why `Client::connect` has failed.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum ConnectError {
+    /// The certificate isn't an administrator's, or no socket can be opened.
+    #[error(transparent)]
+    Connector(#[from] tiebeam_net::AdminConnectorError),
+    /// No node has accepted the connection.
+    #[error("no node accepts this client: {reason}")]
+    #[non_exhaustive]
+    Refused {
+        /// What has happened at the last address.
+        reason: String,
+    },
+}

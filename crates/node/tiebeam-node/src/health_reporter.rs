@@ -53,9 +53,9 @@ async fn report(cluster: &Cluster, status: &AdminBackend, tick: &Notify) {
 }
 
 /// Returns how long the runtime's workers have been busy on average since their start, in nanoseconds. That includes
-/// the time spent on actors.
+/// the time spent on actors, and that of the shards.
 fn busy_nanos() -> u64 {
-    let busy = tiebeam_world::busy_time(&tokio::runtime::Handle::current().metrics());
+    let busy = tiebeam_world::shards::busy_time(&tokio::runtime::Handle::current());
     u64::try_from(busy.as_nanos()).unwrap_or(u64::MAX)
 }
 

@@ -90,7 +90,8 @@ fn lifetime(config: &Config) -> Duration {
 
 /// Returns the section `[cluster]` with the cookie, for the configuration of a new node.
 fn settings(config: &Config) -> String {
-    toml::to_string(&BTreeMap::from([("cluster", &config.cluster)])).expect("it was read from TOML")
+    let section = config.cluster.for_other_node(config.cluster.seeds.clone());
+    toml::to_string(&BTreeMap::from([("cluster", section)])).expect("it was read from TOML")
 }
 
 /// Why a node gets no new certificate.
@@ -199,5 +200,13 @@ mod tests {
         );
         assert!(issuer.issue(&peer(5), Trust::Full, &request).is_ok());
         assert!(issuer.issue(&peer(6), Trust::Full, &[0; 3000]).unwrap_err().to_string().contains("more than 2048"));
+    }
+
+    #[test]
+    fn new_node_gets_the_number_of_partitions_only_if_an_older_program_could_not_join_anyway() {
+        let mut config = Config::default();
+        assert!(!settings(&config).contains("workflow_partitions"));
+        config.cluster.workflow_partitions = 64;
+        assert!(settings(&config).contains("workflow_partitions = 64"));
     }
 }

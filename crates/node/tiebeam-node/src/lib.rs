@@ -106,18 +106,19 @@ pub use builder::NodeBuilder;
 #[cfg(feature = "durable")]
 pub use client::Client;
 pub use config::{
-    AccessSection, ChaosSection, ClusterSection, Config, ConfigError, HttpsSection, JoinSection, ListenSection,
-    MetricsSection, NAME_BYTES_MAX, NodeSection, OtlpHeadersSection, TlsSection, TracesSection,
+    AccessSection, ChaosSection, Config, ConfigError, HttpsSection, JoinSection, ListenSection, MetricsSection,
+    NAME_BYTES_MAX, NodeSection, OtlpHeadersSection, StorageSection, TlsSection, TracesSection,
 };
 #[cfg(feature = "node")]
 pub use config::{BackupSection, KafkaSection, ModelsSection, ServicesSection};
 #[cfg(feature = "durable")]
 pub use config::{TasksSection, TopicsSection};
 pub use data_dir::DataDirError;
+pub use deprecated::ClusterSection;
 #[doc(hidden)]
 #[expect(deprecated, reason = "released programs use them")]
 pub use deprecated::{EmbeddedError, Program};
-pub use error::{ReloadError, StartError};
+pub use error::{ConnectError, ReloadError, StartError};
 pub use founding_files::permit_founding;
 pub use handle::Handle;
 #[doc(hidden)]

@@ -360,13 +360,17 @@ fn issue(authority: &Authority, certs: &Path, node: &LocalNode) -> Result<(), Lo
 
 fn config(dir: &Path, node: &LocalNode, cookie: &str, cores: &BTreeMap<u64, SocketAddr>) -> String {
     let LocalNode { id, name, role, http, quic, .. } = node;
+    // A program may have set it for the first core alone.
+    let partitions = crate::data_dir::recorded_partition_count(&dir.join("core-1"));
+    let partitions = partitions.map(|count| format!("workflow_partitions = {count}\n")).unwrap_or_default();
+
     let dir = dir.display();
     let cores: Vec<String> = cores.iter().map(|(id, at)| format!("{id} = \"{at}\"")).collect();
     format!(
         "[node]\nid = {}\nname = \"{name}\"\nrole = \"{role}\"\ndir = \"{dir}/{name}\"\n\n\
          [listen]\nquic = \"{quic}\"\nhttp = \"{http}\"\n\n\
          [tls]\nca = \"{dir}/ca/ca.pem\"\ncert = \"{dir}/certs/{name}.pem\"\nkey = \"{dir}/certs/{name}.key\"\n\n\
-         [cluster]\nname = \"{CLUSTER}\"\ncookie = \"{cookie}\"\ncores = {{ {} }}\n\n",
+         [cluster]\nname = \"{CLUSTER}\"\ncookie = \"{cookie}\"\ncores = {{ {} }}\n{partitions}\n",
         id.0,
         cores.join(", "),
     )

@@ -9,6 +9,7 @@ use tiebeam_storage::disk::Disk;
 use tiebeam_storage::{OpenError, SnapshotStore, Wal};
 use tiebeam_wire::GroupId;
 
+use crate::config::Config;
 use crate::data_dir::{self, VERIFY_FILE};
 use crate::error::StartError;
 use crate::process;
@@ -39,14 +40,15 @@ impl Opened {
     }
 }
 
-/// Opens the files in `dir`, and verifies what the replicas will read. Blocks.
-pub(crate) fn open(dir: &Path, disk: &Arc<dyn Disk>) -> Result<Opened, StartError> {
+/// Opens the files in the node's data directory, and verifies what the replicas will read. Blocks.
+pub(crate) fn open(node_config: &Config, disk: &Arc<dyn Disk>) -> Result<Opened, StartError> {
+    let dir = &node_config.node.dir;
     let mut config = tiebeam_storage::Config::new(dir);
     let memory_bytes = tiebeam_resources::process::memory_bytes_max().unwrap_or(u64::MAX);
     config.cache_bytes_max = process::log_cache_bytes(memory_bytes);
     config.segment_bytes_max = LOG_SEGMENT_BYTES;
 
-    let (wal, recovered) = match Wal::open(config, Arc::clone(disk)) {
+    let (wal, recovered) = match Wal::open_with_logs(config, node_config.storage.logs.into(), Arc::clone(disk)) {
         Err(damage @ (OpenError::Corrupt { .. } | OpenError::MissingSegment { .. })) => {
             return Ok(Opened::Damaged(damage.into()));
         }

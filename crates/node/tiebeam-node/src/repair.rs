@@ -71,7 +71,7 @@ pub(crate) async fn unless_intact(
         tracing::error!("damaged data isn't repaired automatically, because {obstacle}");
         return Err(damage);
     }
-    start_empty(description, &config.node.dir, disk)
+    start_empty(description, config, disk)
 }
 
 async fn unless_early_copy(
@@ -104,17 +104,22 @@ async fn unless_early_copy(
     }
 
     drop(files);
-    start_empty(EARLY_COPY.to_owned(), &config.node.dir, disk)
+    start_empty(EARLY_COPY.to_owned(), config, disk)
 }
 
-/// Sets the data in `dir` aside, and opens empty files.
-fn start_empty(damage: String, dir: &Path, disk: &Arc<dyn Disk>) -> Result<(LogFiles, Option<Repair>), StartError> {
+/// Sets the data of the node aside, and opens empty files.
+fn start_empty(
+    damage: String,
+    config: &Config,
+    disk: &Arc<dyn Disk>,
+) -> Result<(LogFiles, Option<Repair>), StartError> {
+    let dir = &config.node.dir;
     let unwritable = |source| DataDirError::Unwritable { dir: dir.to_owned(), source };
     tracing::debug!(dir = %dir.display(), "other cores have all of the data, setting it aside");
     data_dir::replace_file(dir, REPAIRING_FILE, b"").map_err(unwritable)?;
     let set_aside = finish(dir).map_err(unwritable)?;
 
-    match log_files::open(dir, disk)? {
+    match log_files::open(config, disk)? {
         Opened::Intact(files) => Ok((files, Some(Repair { damage, set_aside }))),
         Opened::Damaged(damage) => Err(damage),
     }

@@ -9,7 +9,7 @@ use crate::placement::Placement;
 /// The group of the first workflow partition. The other partitions use the next ids.
 const FIRST_WORKFLOW_GROUP: u64 = 2;
 
-/// The number of workflow partitions. It is fixed for the life of a cluster.
+/// The number of workflow partitions of a cluster that was founded without `cluster.workflow_partitions`.
 pub const WORKFLOW_PARTITIONS: u32 = 16;
 
 /// The first group id for topics. Smaller ids belong to the cluster itself.

@@ -54,6 +54,7 @@ mod models;
 mod new;
 mod outgoing_proxy;
 mod partition;
+mod partition_count;
 mod placement;
 mod pods;
 mod proxy;

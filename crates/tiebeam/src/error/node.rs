@@ -3,7 +3,7 @@
 use tiebeam_net::{CookieTooShort, CredentialsError, IdentityError, PemError};
 use tiebeam_node::local::LocalError;
 use tiebeam_node::tasks::{CancelTaskError, SpawnTaskError};
-use tiebeam_node::{AdminConnectorError, ConfigError, ProgramError, ReloadError, StartError};
+use tiebeam_node::{AdminConnectorError, ConfigError, ConnectError, ProgramError, ReloadError, StartError};
 
 use super::advice::{Advice, without_effect};
 use super::area::area_error;
@@ -34,6 +34,11 @@ area_error! {
         Cookie(_: CookieTooShort) => Advice::REFUSED,
         /// An external client can't connect with these credentials, or from this address.
         Connector(_: AdminConnectorError) => Advice::REFUSED,
+        /// An external client has reached no node.
+        Connect(error: ConnectError) => match error {
+            ConnectError::Connector(_) => Advice::REFUSED,
+            _ => Advice::TEMPORARY,
+        },
         /// A background task didn't start.
         SpawnTask(error: SpawnTaskError) => without_effect!(error),
         /// A background task doesn't exist, or hasn't stopped yet.

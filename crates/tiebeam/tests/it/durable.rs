@@ -7,6 +7,7 @@ mod faults;
 mod followers;
 mod hosts;
 mod ingress;
+mod partitions;
 mod rows;
 mod sagas;
 mod timers;

@@ -108,3 +108,61 @@ async fn unknown_name_lists_the_nodes() {
     let panic = catch_unwind(AssertUnwindSafe(|| cluster.split(&["core-2"]))).unwrap_err();
     assert_eq!(panic.downcast_ref::<String>().unwrap(), r#"no node is called "core-2"; the cluster has ["core-1"]"#);
 }
+
+/// Remembers the runtime of each node that it runs on.
+#[derive(Clone, Default)]
+struct Runtimes(Arc<Mutex<Vec<tokio::runtime::Handle>>>);
+
+impl Application for Runtimes {
+    fn name(&self) -> &'static str {
+        "runtimes"
+    }
+
+    fn start(&self, _: Handle, _: toml::Table) -> BoxFuture<'static, Result<(), AppError>> {
+        self.0.lock().unwrap().push(tokio::runtime::Handle::current());
+        Box::pin(async { Ok(()) })
+    }
+}
+
+/// Fails if a user's handlers can keep connections, heartbeats or commits waiting.
+#[tokio::test]
+async fn cores_commit_keys_while_all_their_workers_are_blocked() {
+    let runtimes = Runtimes::default();
+    let app = runtimes.clone();
+    let on_cores =
+        move |name: &str, node: tiebeam::NodeBuilder| if name == "edge-1" { node } else { node.app(app.clone()) };
+    let cluster = TestCluster::start(3, 1, on_cores).await.unwrap();
+    let edge = cluster.node("edge-1");
+    put(&edge, "before").await;
+
+    let gate = Arc::new(std::sync::RwLock::new(()));
+    let (release, released) = std::sync::mpsc::channel::<()>();
+    let (close, closed) = std::sync::mpsc::channel();
+    let held = Arc::clone(&gate);
+    std::thread::spawn(move || {
+        let _closed = held.write();
+        close.send(()).unwrap();
+        let _ = released.recv();
+    });
+    closed.recv().unwrap();
+
+    let runtimes = runtimes.0.lock().unwrap().clone();
+    assert_eq!(runtimes.len(), 3);
+    for runtime in runtimes.iter().flat_map(|runtime| vec![runtime; runtime.metrics().num_workers()]) {
+        let (begin, begun) = tokio::sync::oneshot::channel();
+        let gate = Arc::clone(&gate);
+        drop(runtime.spawn(async move {
+            begin.send(()).unwrap();
+            drop(gate.read());
+        }));
+        begun.await.unwrap();
+    }
+
+    // That is longer than the timeouts of connections and of elections.
+    for second in 0..6 {
+        put(&edge, &format!("during-{second}")).await;
+        tiebeam_world::sleep(std::time::Duration::from_secs(1)).await;
+    }
+    assert_eq!(live_members(&edge), 4);
+    drop(release);
+}

@@ -76,6 +76,8 @@ pub struct Catalog {
     schemas: Schemas,
     /// As they were after the last partitions that this catalog has created.
     counts: Arc<Mutex<Option<ReplicaCounts>>>,
+    /// Their groups take room on the cores too. A client outside the cluster assumes 16.
+    pub(crate) workflow_partitions: u32,
 }
 
 impl fmt::Debug for Catalog {
@@ -85,8 +87,9 @@ impl fmt::Debug for Catalog {
 }
 
 impl Catalog {
-    pub(crate) fn new(kv: Kv, client: Client, layout: LayoutManager, transport: Arc<dyn FetchTransport>) -> Self {
-        Self { layout: Some(layout), ..Self::of_client(kv, client, transport) }
+    pub(crate) fn new(kv: Kv, client: Client, layout: LayoutManager, cluster: Arc<tiebeam_cluster::Cluster>) -> Self {
+        let workflow_partitions = tiebeam_cluster::workflow_partitions(&cluster);
+        Self { layout: Some(layout), workflow_partitions, ..Self::of_client(kv, client, cluster) }
     }
 
     /// Makes the catalog of a client.
@@ -99,6 +102,7 @@ impl Catalog {
             cache: Arc::default(),
             schemas: Schemas::default(),
             counts: Arc::default(),
+            workflow_partitions: tiebeam_layout::WORKFLOW_PARTITIONS,
         }
     }
 
@@ -335,6 +339,18 @@ pub(crate) fn deleted_groups(state: &KvState) -> DeletedGroups {
 pub(crate) fn unchanged_until(state: &KvState, revision: Revision) -> Option<Revision> {
     let (upto, changes) = state.changes(&Keys::Prefix(PREFIX.to_owned()), revision).ok()?;
     changes.is_empty().then_some(upto)
+}
+
+/// Waits until the catalog may have changed since `revision`. Changes of other keys don't count.
+pub(crate) async fn until_changed(meta: &tiebeam_log::Group<KvState>, mut revision: Revision) {
+    let has_changed = move |state: &KvState| match unchanged_until(state, revision) {
+        Some(now) => {
+            revision = now;
+            false
+        }
+        None => true,
+    };
+    tiebeam_log::wait_for_state(meta, has_changed).await;
 }
 
 pub(crate) fn key(topic: &str) -> String {

@@ -31,17 +31,13 @@ impl LocalSettings {
     /// opened. Never returns.
     pub(crate) async fn follow(self, replicas: Replicas, catalog: Catalog) {
         let meta: Group<KvState> = replicas.wait_for(GroupId::META).await;
-        let mut seen = None;
         loop {
-            let applied = meta.applied();
-            seen = meta.read(|state| {
-                seen.and_then(|seen| catalog::unchanged_until(state, seen)).or_else(|| {
-                    self.update(state, &catalog::topics(state).topics);
-                    catalog.evict_changed(state);
-                    Some(state.revision())
-                })
+            let seen = meta.read(|state| {
+                self.update(state, &catalog::topics(state).topics);
+                catalog.evict_changed(state);
+                state.revision()
             });
-            meta.applied_past(applied).await;
+            catalog::until_changed(&meta, seen).await;
         }
     }
 

@@ -109,7 +109,8 @@ impl Partitions {
             }
 
             let changed = async {
-                select(pin!(self.layout.changed_from(Some(&layout))), pin!(until_topics_change(&meta, revision))).await;
+                select(pin!(self.layout.changed_from(Some(&layout))), pin!(catalog::until_changed(&meta, revision)))
+                    .await;
             };
             if is_complete && has_opened {
                 changed.await;
@@ -142,7 +143,7 @@ impl Partitions {
     /// Returns whether the partitions of workflows that `layout` assigns to this node are open, or are so in a moment.
     async fn has_workflows(&self, layout: &Layout) -> bool {
         let opened = async {
-            for group in (0..tiebeam_layout::WORKFLOW_PARTITIONS).map(workflow_group) {
+            for group in (0..self.catalog.workflow_partitions).map(workflow_group) {
                 if layout.replica_nodes(group, &[]).contains(&self.node) {
                     self.replicas.wait_until_open(group).await;
                 }
@@ -308,14 +309,5 @@ impl Partitions {
         removed?;
         tracing::info!(%group, "partition of a deleted topic removed");
         Ok(())
-    }
-}
-
-/// Waits until the catalog has changed since `revision`. Changes of other keys don't count.
-async fn until_topics_change(meta: &Group<KvState>, mut revision: Revision) {
-    let mut applied = meta.applied();
-    while let Some(now) = meta.read(|state| catalog::unchanged_until(state, revision)) {
-        revision = now;
-        applied = meta.applied_past(applied).await;
     }
 }

@@ -460,6 +460,10 @@ impl Partition {
 }
 
 impl StateMachine for Partition {
+    fn is_brief(&self) -> bool {
+        true
+    }
+
     fn apply(&mut self, index: u64, command: &Bytes) -> Bytes {
         self.try_apply(index, command).unwrap_or_default()
     }

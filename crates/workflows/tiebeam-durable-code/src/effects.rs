@@ -124,16 +124,23 @@ pub enum Destination {
     Workflow(String),
 }
 
+/// Returns the partition of `actor` in a cluster with `count` of them. This must never change.
+#[doc(hidden)]
+#[must_use]
+pub fn partition_among(actor: &ActorId, count: u32) -> u32 {
+    checksum::extend(checksum::crc32c(actor.kind.as_bytes()), actor.key.as_bytes()) % count
+}
+
 impl ActorId {
     #[doc(hidden)]
     pub fn new(kind: impl Into<String>, key: impl Into<String>) -> Self {
         Self { kind: kind.into(), key: key.into() }
     }
 
-    /// Returns the partition of the actor. This must never change.
+    /// Returns the partition of the actor among 16. Jobs name partitions so, however many the cluster has.
     #[doc(hidden)]
     pub fn partition(&self) -> u32 {
-        checksum::extend(checksum::crc32c(self.kind.as_bytes()), self.key.as_bytes()) % PARTITIONS
+        partition_among(self, PARTITIONS)
     }
 
     #[doc(hidden)]

@@ -60,7 +60,7 @@ pub const PAGE_MAX: u32 = 1_000;
 /// loses the notices among them, and reads the events from the store.
 pub const FOLLOWER_BACKLOG_MAX: usize = 4_096;
 
-/// The number of partitions of workflows. It is repeated here, because this crate can't depend on workflows.
+/// The default number of partitions of workflows. It is repeated here, because this crate can't depend on workflows.
 #[doc(hidden)]
 pub const PARTITIONS: u32 = 16;
 /// The longest id of a workflow instance. It is repeated here, because this crate can't depend on workflows.

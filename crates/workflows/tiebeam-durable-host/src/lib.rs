@@ -27,7 +27,6 @@ use tiebeam_metrics::Scrape;
 use tiebeam_rights::Rights;
 use tiebeam_subsystem::{Branch, Check, CheckError, Context, Replicas, Subsystem, Subtree, Tree, task, try_task};
 use tiebeam_wire::NodeId;
-use tiebeam_workflow::limits::PARTITIONS;
 use tiebeam_workflow::{CodeHosts, Workflows};
 
 pub use self::ingress::ActorIngress;
@@ -81,7 +80,7 @@ impl Subsystem for DurableHost {
         branch.child(try_task("durable-hosts", move || hosts.clone().follow()));
         let Some(core) = &self.core else { return };
         let all = Subtree::new("durable", Strategy::OneForOne);
-        for partition in 0..PARTITIONS {
+        for partition in 0..self.workflows.partition_count() {
             let core = core.clone();
             all.child(task(&partition.to_string(), move || {
                 let (replicas, engines) = core.clone();

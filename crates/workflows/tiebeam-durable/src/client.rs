@@ -17,7 +17,7 @@ use tiebeam_world::lock;
 
 use crate::effects::ActorId;
 use crate::error::DurableError;
-use crate::limits::{CALL_TIMEOUT, PARTITIONS};
+use crate::limits::CALL_TIMEOUT;
 use crate::protocol::{self, Action, Request, RequestId, Response};
 use crate::replica::MemoryLog;
 use crate::subscriptions::Subscriptions;
@@ -65,8 +65,20 @@ impl DurableActors {
     }
 
     fn with_transport(transport: Transport) -> Self {
-        let followers = (0..PARTITIONS).map(|_| Arc::default()).collect();
+        let count = match &transport {
+            Transport::Cluster(_, routes) => routes.len(),
+            Transport::Memory(logs) => logs.len(),
+        };
+        let followers = (0..count).map(|_| Arc::default()).collect();
         Self(Arc::new(Inner { transport, sessions: Mutex::default(), followers }))
+    }
+
+    pub(crate) fn partition_count(&self) -> u32 {
+        self.0.followers.len() as u32
+    }
+
+    fn partition_of(&self, actor: &ActorId) -> u32 {
+        crate::effects::partition_among(actor, self.partition_count())
     }
 
     pub(crate) async fn deliver(&self, partition: u32, request: &Request) -> Response {
@@ -76,7 +88,7 @@ impl DurableActors {
     /// Sends a request to an actor, under an idempotency key or else in a session.
     async fn request_actor(&self, actor: ActorId, action: Action, key: Option<String>, timeout: Duration) -> Response {
         actor.check().map_err(DurableError::Invalid)?;
-        let partition = actor.partition();
+        let partition = self.partition_of(&actor);
         if let Some(key) = key {
             let request = Request::Actor { actor, id: RequestId::Key(key), action };
             let (response, _) = self.request(partition, &request, timeout).await;

@@ -18,7 +18,7 @@ pub(crate) use self::cleaning::Cleaner;
 pub(crate) use self::queries::page;
 use crate::effects::{ActorId, Destination, Effects, Message, Timer};
 use crate::job::{Reply, Snapshot};
-use crate::limits::{OUTBOX_MAX, millis};
+use crate::limits::{OUTBOX_MAX, PARTITIONS, millis};
 use crate::overlay::Overlay;
 use crate::tables::{
     ACTORS, ActorRow, Attempts, COUNTER, Counts, DEAD_LETTERS, DUE, DeadLetterRow, EVENTS, EventRow, GARBAGE,
@@ -31,6 +31,8 @@ use crate::trigger::{self, Trigger};
 pub(crate) struct Database {
     pub(crate) rows: Overlay,
     pub(crate) partition: u32,
+    /// The number of partitions in the cluster.
+    partition_count: u32,
     /// The time of the current round, on which the cores agree.
     pub(crate) now_ms: i64,
     pub(crate) kinds: BTreeMap<String, Kind>,
@@ -68,7 +70,7 @@ pub(crate) enum Stored {
 }
 
 impl Database {
-    pub(crate) fn open(rows: Overlay, partition: u32) -> Self {
+    pub(crate) fn open(rows: Overlay, partition: u32, partition_count: u32) -> Self {
         let kind = |(key, counts): (Key, Counts)| {
             let name = key.text_after(&Key::of(KINDS), 0);
             let cursor = Key::of(DUE).text(&name);
@@ -78,6 +80,7 @@ impl Database {
 
         Self {
             partition,
+            partition_count,
             now_ms: 0,
             kinds: rows.all(KINDS).into_iter().map(kind).collect(),
             outboxes: rows.all(OUTBOXES).into_iter().filter_map(outbox).collect(),
@@ -139,11 +142,17 @@ impl Database {
         self.rows.id(&Key::of(TIMERS).number(number).rest(name))
     }
 
+    /// Returns the full outboxes as a job names them. Code knows only 16 partitions, so with more of them, an actor also
+    /// waits for a full outbox whose number has the same remainder as its receiver's.
     pub(crate) fn full_outboxes(&self) -> Vec<Destination> {
+        let as_named_in_jobs = |to: &Destination| match to {
+            Destination::Partition(number) => Destination::Partition(number % PARTITIONS),
+            other => other.clone(),
+        };
         self.outboxes
             .iter()
             .filter(|(_, outbox)| outbox.end - outbox.first >= OUTBOX_MAX)
-            .map(|(to, _)| to.clone())
+            .map(|(to, _)| as_named_in_jobs(to))
             .collect()
     }
 
@@ -242,7 +251,7 @@ impl Database {
 
     /// Puts a message into its mailbox if that is in this partition, and else into an outbox.
     fn send(&mut self, outgoing: Outgoing) {
-        let to = outgoing.destination();
+        let to = outgoing.destination(self.partition_count);
         let is_local = to == Destination::Partition(self.partition);
         match outgoing {
             Outgoing::Message(message) if is_local => self.receive(message, None),

@@ -198,7 +198,7 @@ impl Engine {
             group: group.clone(),
             term,
             last_batch,
-            database: Database::open(Overlay::new(group.clone()), partition),
+            database: Database::open(Overlay::new(group.clone()), partition, shared.client.partition_count()),
             cleaner: Cleaner::default(),
             active: BTreeMap::new(),
             ready: VecDeque::new(),

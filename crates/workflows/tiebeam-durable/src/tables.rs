@@ -227,10 +227,11 @@ impl Outgoing {
         }
     }
 
-    pub(crate) fn destination(&self) -> Destination {
+    /// `partitions` is their number in the cluster.
+    pub(crate) fn destination(&self, partitions: u32) -> Destination {
         match self {
             Self::Message(message) | Self::IdentifiedMessage { message, .. } => {
-                Destination::Partition(message.to.partition())
+                Destination::Partition(crate::effects::partition_among(&message.to, partitions))
             }
             Self::Record { record, .. } | Self::Item { record, .. } => Destination::Topic(record.topic.clone()),
             Self::Workflow { start, .. } => Destination::Workflow(start.name.clone()),

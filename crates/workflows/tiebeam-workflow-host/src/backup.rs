@@ -10,7 +10,6 @@ use std::time::Duration;
 use futures::FutureExt;
 use futures::future::{BoxFuture, try_join_all};
 use tiebeam_subsystem::backup::{BackupError, BackupReader, BackupSource, BackupWriter, Restore};
-use tiebeam_workflow::limits::PARTITIONS;
 use tiebeam_workflow::{Contents, PartitionExport, TransferError, Workflows};
 
 /// How often an export begins, since it ends when a partition changes its leader; and the pause in between.
@@ -66,6 +65,20 @@ impl WorkflowBackup {
         Ok(())
     }
 
+    /// Refuses the backup of a cluster with another number of partitions, in which instances have other places.
+    fn check_partition_count(&self, from: &dyn BackupReader) -> Result<(), BackupError> {
+        let saved = from.list("").iter().filter(|piece| piece.name.ends_with("/count")).count();
+        let own = self.0.partition_count();
+        // Without any, the restore reports the missing pieces.
+        if saved == 0 || saved == own as usize {
+            return Ok(());
+        }
+        Err(BackupError::Refused(format!(
+            "backup has {saved} partitions of workflows, and this cluster has {own}; hint: restore into a new cluster \
+             with cluster.workflow_partitions = {saved}"
+        )))
+    }
+
     async fn restore_partition(&self, partition: u32, from: &dyn BackupReader, id: u64) -> Result<(), BackupError> {
         let name = count_name(partition);
         let count = String::from_utf8_lossy(&from.get(&name).await?).parse::<u64>();
@@ -107,8 +120,13 @@ impl BackupSource for WorkflowBackup {
         })
     }
 
-    fn check_restore<'a>(&'a self, _: &'a dyn BackupReader, _: &'a Restore) -> BoxFuture<'a, Result<(), BackupError>> {
+    fn check_restore<'a>(
+        &'a self,
+        from: &'a dyn BackupReader,
+        _: &'a Restore,
+    ) -> BoxFuture<'a, Result<(), BackupError>> {
         Box::pin(async move {
+            self.check_partition_count(from)?;
             match self.0.contents().await.map_err(failed)? {
                 Contents { instances: 0, definitions: 0, has_actors: false, .. } => Ok(()),
                 Contents { instances: 0, definitions: 0, .. } => Err(BackupError::Refused(
@@ -129,7 +147,8 @@ impl BackupSource for WorkflowBackup {
         restore: &'a Restore,
     ) -> BoxFuture<'a, Result<(), BackupError>> {
         from.report("workflows".to_owned());
-        let each = (0..PARTITIONS).map(|partition| self.restore_partition(partition, from, restore.id).boxed());
+        let each =
+            (0..self.0.partition_count()).map(|partition| self.restore_partition(partition, from, restore.id).boxed());
         try_join_all(each.collect::<Vec<_>>()).map(|result| result.map(drop)).boxed()
     }
 

@@ -22,7 +22,6 @@ use tiebeam_subsystem::{
     Branch, Check, CheckError, Context, ReplicaError, Replicas, Subsystem, Subtree, Tree, try_task,
 };
 use tiebeam_wire::{GroupId, NodeId};
-use tiebeam_workflow::limits::PARTITIONS;
 use tiebeam_workflow::{CodeHosts, Dispatcher, EngineArgs, Partition, Registry, Workflows};
 
 #[cfg(feature = "backup")]
@@ -33,9 +32,6 @@ use crate::retention::{self, RetentionSettings};
 use crate::tasks_section::TasksSection;
 use crate::workflow_admin::WorkflowAdmin;
 use crate::{health, limits};
-
-// The host of topics counts these groups by the constant of the layout.
-const _: () = assert!(PARTITIONS == tiebeam_layout::WORKFLOW_PARTITIONS);
 
 /// The pause before the latest layout is read again, while `meta` has no leader.
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
@@ -56,6 +52,7 @@ pub struct WorkflowHost {
 #[derive(Clone)]
 struct Partitions {
     context: Context,
+    count: u32,
     replicas: Replicas,
     registry: Arc<Registry>,
     engines: Subtree,
@@ -63,11 +60,12 @@ struct Partitions {
     _source: Arc<dyn GroupSource>,
 }
 
-struct WorkflowGroups;
+/// Has the number of partitions.
+struct WorkflowGroups(u32);
 
 impl GroupSource for WorkflowGroups {
     fn groups(&self, _: &KvState) -> Vec<GroupSpec> {
-        (0..PARTITIONS).map(GroupSpec::of_workflows).collect()
+        (0..self.0).map(GroupSpec::of_workflows).collect()
     }
 }
 
@@ -110,11 +108,12 @@ impl WorkflowHost {
         register(&mut registry);
 
         let registry = Arc::new(registry);
+        let count = workflows.partition_count();
         Ok(Self {
             context: context.clone(),
             admin: WorkflowAdmin::new(workflows.clone()),
             workflows,
-            partitions: replicas.map(|replicas| Partitions::new(context, replicas, Arc::clone(&registry))),
+            partitions: replicas.map(|replicas| Partitions::new(context, count, replicas, Arc::clone(&registry))),
             registry,
             dispatcher,
             code_hosts: CodeHosts::of_workflows(context.cluster.clone()),
@@ -163,7 +162,7 @@ impl Subsystem for WorkflowHost {
             let is_founder = partitions.replicas.is_founder();
             let is_held = |group: &GroupId| if found.is_empty() { is_founder } else { found.contains(group) };
             let layout = partitions.context.layout.layout();
-            for number in (0..PARTITIONS).filter(|number| is_held(&workflow_group(*number))) {
+            for number in (0..partitions.count).filter(|number| is_held(&workflow_group(*number))) {
                 partitions.open(&layout, number).await?;
             }
             Ok(())
@@ -179,7 +178,7 @@ impl Subsystem for WorkflowHost {
         tree.branch(Branch::Workflows).child(try_task("hosts", move || hosts.clone().follow()));
         let Some(partitions) = self.partitions.clone() else { return };
         limits::supervise(tree, &partitions.context.settings, &self.dispatcher);
-        for number in 0..PARTITIONS {
+        for number in 0..partitions.count {
             if let Some(group) = partitions.replicas.get(workflow_group(number)) {
                 partitions.engines.child(partitions.engine(number, group));
             }
@@ -232,7 +231,7 @@ impl Subsystem for WorkflowHost {
             let name = format!("workflow/{number}");
             ExpectedGroup::new(group.0, name, layout.locate(group, &[]).0.into_iter().map(|node| node.0))
         };
-        let all = (0..PARTITIONS).map(expected).collect();
+        let all = (0..self.workflows.partition_count()).map(expected).collect();
         std::future::ready(all).boxed()
     }
 
@@ -262,15 +261,15 @@ impl fmt::Debug for WorkflowHost {
 }
 
 impl Partitions {
-    fn new(context: &Context, replicas: Replicas, registry: Arc<Registry>) -> Self {
-        let source: Arc<dyn GroupSource> = Arc::new(WorkflowGroups);
+    fn new(context: &Context, count: u32, replicas: Replicas, registry: Arc<Registry>) -> Self {
+        let source: Arc<dyn GroupSource> = Arc::new(WorkflowGroups(count));
         context.layout.add_source(&source);
         let engines = Subtree::new("engines", Strategy::OneForOne);
-        Self { context: context.clone(), replicas, registry, engines, _source: source }
+        Self { context: context.clone(), count, replicas, registry, engines, _source: source }
     }
 
     fn led(&self) -> impl Iterator<Item = (u32, Group<Partition>)> {
-        (0..PARTITIONS).filter_map(|number| {
+        (0..self.count).filter_map(|number| {
             let group: Group<Partition> = self.replicas.get(workflow_group(number))?;
             (group.leader() == Some(self.context.cluster.node())).then_some((number, group))
         })
@@ -288,7 +287,7 @@ impl Partitions {
             let may_found = |layout: &Layout, number| self.replicas.may_found(layout, workflow_group(number), &[]);
             let mut layout = manager.layout();
             let mut is_outdated = false;
-            if (0..PARTITIONS).any(|number| may_found(&layout, number)) {
+            if (0..self.count).any(|number| may_found(&layout, number)) {
                 match self.replicas.latest_layout(manager).await {
                     Some(latest) => layout = latest,
                     None => {
@@ -298,7 +297,7 @@ impl Partitions {
                 }
             }
 
-            for number in 0..PARTITIONS {
+            for number in 0..self.count {
                 if is_outdated && may_found(&layout, number) {
                     continue;
                 }
@@ -309,7 +308,7 @@ impl Partitions {
                 }
             }
 
-            let is_own = |group: GroupId| (first..workflow_group(PARTITIONS)).contains(&group);
+            let is_own = |group: GroupId| (first..workflow_group(self.count)).contains(&group);
             let release = |group: GroupId| self.engines.remove(&(group.0 - first.0).to_string());
             let moved = self.replicas.remove_moved(manager, is_own, release).await?;
 

@@ -55,7 +55,7 @@ use crate::query::{Answer, Counts, InstanceView, Query, Status};
 /// The maximum number of existing instances that a batch of starts reads from one partition at once.
 const CHECKS_MAX: usize = 16;
 
-/// Returns the partition of an instance: the CRC-32C of its id modulo [`PARTITIONS`]. This must never change.
+/// Returns the partition of an instance in a cluster that has [`PARTITIONS`]; see [`Workflows::partition_of`].
 #[must_use]
 pub fn partition_of(id: &str) -> u32 {
     crc32c(id.as_bytes()) % PARTITIONS
@@ -141,7 +141,7 @@ pub enum RequestError {
     /// The partition gave no answer in time.
     #[error("workflow partition {partition} gave no answer")]
     Client {
-        /// The number of the partition that was asked, below `limits::PARTITIONS`.
+        /// The number of the partition that was asked.
         partition: u32,
         /// The error of its client.
         #[source]
@@ -214,11 +214,23 @@ impl Workflows {
     /// `timeout`.
     ///
     /// # Panics
-    /// If there are not [`PARTITIONS`] routes.
+    /// Unless the number of routes is a multiple of [`PARTITIONS`].
     #[must_use]
     #[doc(hidden)]
     pub fn new(client: Client, routes: Vec<Route>, timeout: Duration) -> Self {
         Self::with_log_client(Arc::new(client), routes, timeout)
+    }
+
+    /// Returns the number of partitions over which the cluster spreads instances.
+    #[must_use]
+    pub fn partition_count(&self) -> u32 {
+        self.routes.len() as u32
+    }
+
+    /// Returns the partition of an instance: the CRC-32C of its id modulo their number. This never changes.
+    #[must_use]
+    pub fn partition_of(&self, id: &str) -> u32 {
+        crc32c(id.as_bytes()) % self.partition_count()
     }
 
     /// See [`LogClient::quiet_period`].
@@ -227,7 +239,10 @@ impl Workflows {
     }
 
     pub(crate) fn with_log_client(client: Arc<dyn LogClient>, routes: Vec<Route>, timeout: Duration) -> Self {
-        assert_eq!(routes.len(), PARTITIONS as usize, "one route per workflow partition");
+        assert!(
+            !routes.is_empty() && routes.len().is_multiple_of(PARTITIONS as usize),
+            "one route per workflow partition"
+        );
         Self {
             client,
             routes: routes.into(),
@@ -257,7 +272,7 @@ impl Workflows {
             let count = instances.len();
             let mut by_partition: BTreeMap<u32, Vec<(usize, NewInstance)>> = BTreeMap::new();
             for (at, new) in instances.into_iter().enumerate() {
-                by_partition.entry(partition_of(&new.id)).or_default().push((at, new));
+                by_partition.entry(self.partition_of(&new.id)).or_default().push((at, new));
             }
             let all = by_partition
                 .into_iter()
@@ -276,7 +291,7 @@ impl Workflows {
     /// [`RequestError`]; trying again is safe.
     #[doc(hidden)]
     pub async fn resume(&self, id: &str) -> Result<Reply, WorkflowsError> {
-        let partition = partition_of(id);
+        let partition = self.partition_of(id);
         let command = Command::Resume { id: id.to_owned() };
         self.propose(partition, &command).await
     }
@@ -286,9 +301,9 @@ impl Workflows {
     /// # Errors
     /// [`RequestError`]
     pub async fn status(&self, id: &str) -> Result<Option<InstanceView>, WorkflowsError> {
-        match self.query_partition(partition_of(id), &Query::Instance { id: id.to_owned() }).await? {
+        match self.query_partition(self.partition_of(id), &Query::Instance { id: id.to_owned() }).await? {
             Answer::Instance(view) => Ok(view),
-            other => Err(unexpected(partition_of(id), &other)),
+            other => Err(unexpected(self.partition_of(id), &other)),
         }
     }
 
@@ -298,7 +313,7 @@ impl Workflows {
     /// [`RequestError`] of the first partition that failed.
     pub fn counts(&self) -> BoxFuture<'_, Result<Counts, WorkflowsError>> {
         Box::pin(async move {
-            let each = (0..PARTITIONS).map(|partition| self.counts_of(partition));
+            let each = (0..self.partition_count()).map(|partition| self.counts_of(partition));
             Ok(try_join_all(each).await?.into_iter().fold(Counts::default(), Counts::plus))
         })
     }
@@ -337,9 +352,9 @@ impl Workflows {
     /// [`RequestError`]
     #[doc(hidden)]
     pub async fn unfinished_journal(&self, id: &str, from: u32, limit: u32) -> Result<Vec<Event>, WorkflowsError> {
-        match self.query_partition(partition_of(id), &Query::Journal { id: id.to_owned(), from, limit }).await? {
+        match self.query_partition(self.partition_of(id), &Query::Journal { id: id.to_owned(), from, limit }).await? {
             Answer::Journal(events) => Ok(events),
-            other => Err(unexpected(partition_of(id), &other)),
+            other => Err(unexpected(self.partition_of(id), &other)),
         }
     }
 
@@ -430,7 +445,7 @@ impl Workflows {
 
     /// Returns whether the cluster has version 5. The partition of instance `id` is for the error.
     pub(crate) async fn has_version_5(&self, id: &str) -> Result<bool, WorkflowsError> {
-        Ok(self.cluster_version(partition_of(id)).await? >= ClusterVersion::V5)
+        Ok(self.cluster_version(self.partition_of(id)).await? >= ClusterVersion::V5)
     }
 
     /// Returns the version of the cluster. `partition` is for the error.
@@ -465,7 +480,7 @@ impl Workflows {
         Box::pin(async move {
             let Some(route) = self.routes.get(partition as usize) else {
                 tiebeam_world::consume_budget().await;
-                let answer = format!("there are {PARTITIONS} partitions, from 0");
+                let answer = format!("there are {} partitions, from 0", self.partition_count());
                 return Err(WorkflowsError::Unexpected { partition, answer });
             };
             let answer = self.client.query(route, &query.encode(), self.timeout).await;

@@ -2,7 +2,7 @@
 //!
 //! A workflow is a Rust async function with an explicit context, [`Wf`], or a deployed definition in Amazon States
 //! Language ([`Workflows::deploy`]). Each instance has a journal, which records the results of its steps. The journal
-//! is part of a replicated log: that of a [`Partition`], one of [`limits::PARTITIONS`]. The node that leads this log
+//! is part of a replicated log: that of a [`Partition`], one of 16 or more. The node that leads this log
 //! runs the instances of the partition. If the node dies, the next leader runs them again from the beginning: steps
 //! with a recorded result return it without running, and the code continues after them.
 //!

@@ -3,8 +3,7 @@
 #[doc(hidden)]
 pub use crate::deprecated::limits::*;
 
-/// Partitions of all workflows of a cluster, each a replicated log. Fixed for the life of a cluster: instances would
-/// be looked for in the wrong partition otherwise.
+/// The number of partitions of a cluster that was founded without `cluster.workflow_partitions`.
 pub const PARTITIONS: u32 = 16;
 
 /// Longest instance id, in bytes. If exceeded: the start is refused.

@@ -9,7 +9,7 @@ use futures::{StreamExt, TryStreamExt, stream};
 
 use crate::client::{Workflows, WorkflowsError};
 use crate::event::{Event, RecordedEvent};
-use crate::limits::{PAGE_MAX, PARTITIONS};
+use crate::limits::PAGE_MAX;
 use crate::query::{InstanceView, Status};
 use crate::registry::{Definition, Registry};
 use crate::wf::{self, Purpose, Run, Wf};
@@ -55,7 +55,7 @@ impl Registry {
     pub fn replay<'a>(&'a self, workflows: &'a Workflows) -> BoxFuture<'a, Result<ReplayReport, WorkflowsError>> {
         Box::pin(async move {
             let mut report = ReplayReport::default();
-            for partition in 0..PARTITIONS {
+            for partition in 0..workflows.partition_count() {
                 let mut after = None;
                 loop {
                     let page = workflows.unfinished(partition, after, PAGE_MAX).await?;

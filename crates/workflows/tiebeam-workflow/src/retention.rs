@@ -5,15 +5,13 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 
-use crate::limits::PARTITIONS;
-
 /// Specifies how long finished instances of a definition are kept. Failed instances are kept until they are retried or
 /// resolved.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Retention {
     /// How long an instance is kept after it has finished.
     pub max_age: Option<Duration>,
-    /// The approximate number of instances that are kept, the newest ones. Instances are spread over [`PARTITIONS`],
+    /// The approximate number of instances that are kept, the newest ones. Instances are spread over partitions,
     /// each of which keeps its share.
     pub max_count: Option<u64>,
 }
@@ -47,11 +45,11 @@ impl RetentionRules {
 
 impl Retention {
     /// Returns whether to remove an instance that finished `age_ms` ago, if `newer` other instances of its definition
-    /// have finished later in the same partition.
-    pub(crate) fn is_expired(self, age_ms: i64, newer: u64) -> bool {
+    /// have finished later in the same one of `partitions`.
+    pub(crate) fn is_expired(self, age_ms: i64, newer: u64, partitions: u32) -> bool {
         let is_old =
             self.max_age.is_some_and(|max_age| u128::try_from(age_ms).is_ok_and(|age| age > max_age.as_millis()));
-        let is_surplus = self.max_count.is_some_and(|max_count| newer >= max_count.div_ceil(u64::from(PARTITIONS)));
+        let is_surplus = self.max_count.is_some_and(|max_count| newer >= max_count.div_ceil(partitions.into()));
         is_old || is_surplus
     }
 }

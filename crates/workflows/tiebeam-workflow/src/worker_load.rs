@@ -39,8 +39,7 @@ impl WorkerLoad {
         if runtime.runtime_flavor() == RuntimeFlavor::CurrentThread {
             return Self::new(|| Duration::ZERO);
         }
-        let metrics = runtime.metrics();
-        Self::new(move || tiebeam_world::busy_time(&metrics))
+        Self::new(move || tiebeam_world::shards::busy_time(&runtime))
     }
 
     /// Samples `busy_time`, which returns how long the workers have been busy so far, on average.

@@ -101,7 +101,9 @@ fn serde_option(attributes: &[Attribute], wanted: &str) -> Option<String> {
 
 fn file_with_struct(tree: &Tree, name: &str) -> anyhow::Result<File> {
     let start = format!("\npub struct {name} {{");
-    let files = tree.sources().filter(|(path, text)| path.starts_with("crates/") && text.contains(&start));
+    // A frozen copy of a section lacks its later keys.
+    let is_current = |path: &str| path.starts_with("crates/") && !path.contains("/deprecated/");
+    let files = tree.sources().filter(|(path, text)| is_current(path) && text.contains(&start));
     match files.collect::<Vec<_>>()[..] {
         [(path, text)] => syn::parse_file(text).with_context(|| format!("cannot parse {path}")),
         ref files => bail!("expected one public struct {name}, found {}", files.len()),

@@ -55,6 +55,9 @@ pub(crate) struct Args {
     /// Give the nodes' directories to this user and group, in numbers.
     #[arg(long, value_name = "UID:GID")]
     owner: Option<Owner>,
+    /// The number of partitions of workflows and durable actors, if 16 are too few. It can't change later.
+    #[arg(long, value_name = "COUNT", value_parser = ["16", "32", "64", "128", "256"])]
+    workflow_partitions: Option<String>,
 }
 
 /// A node's number, and where the others reach it.
@@ -206,13 +209,15 @@ impl<'a> NewCluster<'a> {
         let has_ipv6 = self.args.cores.iter().any(|node| node.at.to_string().starts_with('['));
         let any = if has_ipv6 { "[::]" } else { "0.0.0.0" };
         let cores = self.args.cores.iter().map(|node| format!("{} = \"{}\"", node.id, node.at));
+        let partitions = self.args.workflow_partitions.as_ref().map(|count| format!("workflow_partitions = {count}\n"));
+        let partitions = partitions.unwrap_or_default();
 
         format!(
             "# Written by tiebeam cluster init; configs/core.toml explains every key.\n\
              [node]\nid = {}\nname = \"{name}\"\nrole = \"{role}\"\ndir = {}\n\n\
              [listen]\nquic = \"{any}:{port}\"\n\n\
              [tls]\nca = {}\ncert = {}\nkey = {}\n\n\
-             [cluster]\nname = \"{cluster}\"\ncookie = \"{}\"\ncores = {{ {} }}\n",
+             [cluster]\nname = \"{cluster}\"\ncookie = \"{}\"\ncores = {{ {} }}\n{partitions}",
             node.0,
             path("data"),
             path("ca.pem"),

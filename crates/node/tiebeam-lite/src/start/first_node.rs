@@ -24,7 +24,13 @@ pub(super) fn check(cluster: &str, options: &Options) -> Result<String> {
 }
 
 /// Writes all files but the configuration, and returns that.
-pub(super) fn found(dir: &NodeDirectory, cluster: &str, address: &str, options: &Options) -> Result<Table> {
+pub(super) fn found(
+    dir: &NodeDirectory,
+    cluster: &str,
+    partitions: Option<u32>,
+    address: &str,
+    options: &Options,
+) -> Result<Table> {
     let authority = open_authority(dir, cluster)?;
     let lifetime = Duration::from_hours(JoinSection::default().certificate_hours.into());
     let issued = authority.issue_valid(identity(cluster), valid_for(lifetime))?;
@@ -38,6 +44,9 @@ pub(super) fn found(dir: &NodeDirectory, cluster: &str, address: &str, options: 
     set_key(&mut config, "cluster", "name", Value::from(cluster));
     set_key(&mut config, "cluster", "cookie", Value::from(new_cookie()?));
     set_key(&mut config, "cluster", "cores", Value::from(founders));
+    if let Some(count) = partitions {
+        set_key(&mut config, "cluster", "workflow_partitions", Value::from(count));
+    }
     Ok(config)
 }
 

@@ -6,6 +6,7 @@ use std::path::Path;
 use tiebeam_admin::AccessRuleError;
 use tiebeam_cluster::{Seed, ZONE_BYTES_MAX};
 use tiebeam_http::otlp::{Collector, InvalidCollector, Signal, hide_secret_url};
+use tiebeam_net::PartitionCount;
 use tiebeam_subsystem::InvalidValue;
 use tiebeam_wire::Role;
 
@@ -29,6 +30,7 @@ impl Config {
         self.check_names()?;
         self.check_numbers()?;
         self.check_choices()?;
+        self.check_storage()?;
         self.check_access()?;
         self.check_addresses()?;
         #[cfg(feature = "node")]
@@ -55,6 +57,24 @@ impl Config {
             Err(InvalidCollector::Headers(reason)) => (headers_key, "(secret)", reason),
         };
         Err(ConfigError::Value { key, value: value.to_owned(), reason })
+    }
+
+    pub(crate) fn workflow_partitions(&self) -> Result<PartitionCount, ConfigError> {
+        let count = self.cluster.workflow_partitions;
+        PartitionCount::new(count).ok_or_else(|| ConfigError::Value {
+            key: "cluster.workflow_partitions",
+            value: count.to_string(),
+            reason: "expected 16, 32, 64, 128 or 256".to_owned(),
+        })
+    }
+
+    fn check_storage(&self) -> Result<(), ConfigError> {
+        self.workflow_partitions()?;
+        if self.role() == Role::Edge && self.storage.logs > 1 {
+            let reason = "an edge holds no replicas, so it writes no log".to_owned();
+            return Err(ConfigError::Value { key: "storage.logs", value: self.storage.logs.to_string(), reason });
+        }
+        Ok(())
     }
 
     /// Checks the keys that have no default.
@@ -128,6 +148,7 @@ impl Config {
             ("join.certificate_hours", join.certificate_hours.into(), 24..=168),
             ("traces.one_in", traces.one_in.into(), 1..=1_000_000),
             ("background.tasks_max", self.background.tasks_max.into(), 1..=100_000),
+            ("storage.logs", self.storage.logs.into(), 1..=tiebeam_storage::LOGS_MAX as u64),
             ("background.drain_ms", self.background.drain_ms, 0..=600_000),
             ("resources.cpu_alarm_percent", resources.cpu_alarm_percent.into(), 10..=100),
             ("resources.memory_alarm_percent", resources.memory_alarm_percent.into(), 10..=100),

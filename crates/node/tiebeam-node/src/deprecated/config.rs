@@ -1,7 +1,7 @@
 //! The configuration as releases offered it to programs.
 //!
 //! Its fields are public, so it can never change. The node uses a type of its own, which users can't name, and which is
-//! free to grow. The two still share their sections. Before a section without `#[non_exhaustive]` gets a key, copy it
+//! free to grow. The two still share most sections. Before a section without `#[non_exhaustive]` gets a key, copy it
 //! into this file, as `Config` is. [`Config::read`] must then refuse a file with a key that the copy would lose.
 
 use std::collections::BTreeMap;
@@ -15,9 +15,10 @@ use tiebeam_cluster::{EdgeTopology, Seed};
 use tiebeam_resources::Thresholds;
 use tiebeam_wire::{NodeId, Role};
 
+use super::cluster_section::ClusterSection;
 use crate::config::{
-    AccessSection, ChaosSection, ClusterSection, Config as Current, ConfigError, HttpsSection, JoinSection,
-    ListenSection, MetricsSection, NodeSection, OtlpHeadersSection, TlsSection, TracesSection,
+    AccessSection, ChaosSection, Config as Current, ConfigError, HttpsSection, JoinSection, ListenSection,
+    MetricsSection, NodeSection, OtlpHeadersSection, TlsSection, TracesSection,
 };
 #[cfg(feature = "node")]
 use crate::config::{BackupSection, KafkaSection, ModelsSection, ServicesSection};
@@ -85,12 +86,12 @@ pub struct Config {
 impl Config {
     /// Reads the file at `path`, if given, and the environment.
     pub fn read(path: Option<&Path>) -> Result<Self, ConfigError> {
-        Current::read(path).map(Self::from)
+        Self::keeping_all_keys(Current::read(path)?)
     }
 
     /// Reads the file at `path`. `overrides` are the names and values of `TIEBEAM_SECTION_KEY` variables.
     pub fn load(path: &Path, overrides: impl IntoIterator<Item = (String, String)>) -> Result<Self, ConfigError> {
-        Current::load(path, overrides).map(Self::from)
+        Self::keeping_all_keys(Current::load(path, overrides)?)
     }
 
     /// Returns the node's id.
@@ -148,6 +149,24 @@ impl Config {
         self.current().cores()
     }
 
+    /// Converts a configuration, unless it sets a key for which this type has no field.
+    fn keeping_all_keys(config: Current) -> Result<Self, ConfigError> {
+        let converted = Self::from(config.clone());
+        let kept = converted.current();
+        let keys = [
+            ("storage.logs", config.storage.logs.into(), kept.storage.logs.into()),
+            ("cluster.workflow_partitions", config.cluster.workflow_partitions, kept.cluster.workflow_partitions),
+        ];
+
+        match keys.into_iter().find(|(_, set, kept)| set != kept) {
+            Some((key, value, _)) => {
+                let reason = "`Config` would lose it; hint: use `Node::builder()` with `config_file`".to_owned();
+                Err(ConfigError::Value { key, value: value.to_string(), reason })
+            }
+            None => Ok(converted),
+        }
+    }
+
     fn current(&self) -> Current {
         self.clone().into()
     }
@@ -166,7 +185,7 @@ impl From<Config> for Current {
             listen: config.listen,
             tls: config.tls,
             https: config.https,
-            cluster: config.cluster,
+            cluster: config.cluster.into(),
             join: config.join,
             #[cfg(feature = "durable")]
             topics: config.topics,
@@ -188,6 +207,7 @@ impl From<Config> for Current {
             otlp_headers: config.otlp_headers,
             log: config.log,
             background: config.background,
+            storage: crate::config::StorageSection::default(),
             apps: config.apps,
         }
     }
@@ -200,7 +220,7 @@ impl From<Current> for Config {
             listen: config.listen,
             tls: config.tls,
             https: config.https,
-            cluster: config.cluster,
+            cluster: config.cluster.into(),
             join: config.join,
             #[cfg(feature = "durable")]
             topics: config.topics,

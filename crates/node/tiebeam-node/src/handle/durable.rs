@@ -19,7 +19,6 @@ use tiebeam_topics::producer::{OpenError, Producer, ProducerConfig};
 use tiebeam_wire::NodeId;
 use tiebeam_workflow::Workflows;
 use tiebeam_workflow::binding::BindingSource;
-use tiebeam_workflow::limits::PARTITIONS;
 
 use super::Handle;
 
@@ -41,10 +40,11 @@ impl DurableClients {
         #[cfg(feature = "schemas")]
         topics.topics().schemas().install(tiebeam_schema_registry::SchemaCache::new(context.kv.clone()));
         // The client finds the replicas through the layout.
-        let workflows = workflows(context.client.clone(), &[], context.kv.clone());
+        let routes = partition_routes(tiebeam_cluster::workflow_partitions(&context.cluster), &[]);
+        let workflows = workflows(context.client.clone(), routes.clone(), context.kv.clone());
         Self {
             workflows: workflows.with_cluster(context.cluster.clone()),
-            durable_actors: DurableActors::new(context.client.clone(), partition_routes(&[])),
+            durable_actors: DurableActors::new(context.client.clone(), routes),
             events: Events::new(context, topics.topics().clone()),
             topics,
         }
@@ -134,15 +134,16 @@ impl TopicAccess for Handle {
     }
 }
 
-/// Makes a client of the cluster's workflows. It asks `replicas` unless it knows the current ones.
-pub(crate) fn workflows(client: Client, replicas: &[NodeId], kv: Kv) -> Workflows {
-    Workflows::new(client, partition_routes(replicas), WORKFLOW_TIMEOUT).with_bindings(bindings(kv))
+/// Makes a client of the cluster's workflows.
+pub(crate) fn workflows(client: Client, routes: Vec<Route>, kv: Kv) -> Workflows {
+    Workflows::new(client, routes, WORKFLOW_TIMEOUT).with_bindings(bindings(kv))
 }
 
-/// Returns the routes of the partitions that workflows and durable actors share.
-pub(crate) fn partition_routes(replicas: &[NodeId]) -> Vec<Route> {
+/// Returns the routes of the `count` partitions that workflows and durable actors share. A client asks `replicas`
+/// unless it knows the current ones.
+pub(crate) fn partition_routes(count: u32, replicas: &[NodeId]) -> Vec<Route> {
     let route = |partition| Route { group: tiebeam_layout::workflow_group(partition), replicas: replicas.to_vec() };
-    (0..PARTITIONS).map(route).collect()
+    (0..count).map(route).collect()
 }
 
 #[cfg(feature = "node")]

@@ -13,7 +13,7 @@ use tiebeam_wire::Role;
 use tokio::sync::watch;
 
 use crate::certificates;
-use crate::config::{ClusterSection, Config, HOSTED_VARIABLE};
+use crate::config::{Config, HOSTED_VARIABLE};
 
 const CONFIG_FILE: &str = "config.toml";
 const AUTHORITIES_FILE: &str = "ca.pem";
@@ -50,7 +50,7 @@ fn files(host: &Config, seeds: Vec<String>, slot: u64, dir: &Path, data: &Path) 
     let authorities = credentials.authorities_pem();
 
     let path = |name: &str| dir.join(name).display().to_string();
-    let cluster = ClusterSection { seeds, ..host.cluster.clone() };
+    let cluster = host.cluster.for_other_node(seeds);
     let config = json!({
         "node": {
             "id": identity.node.0,

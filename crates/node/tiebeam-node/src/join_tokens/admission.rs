@@ -144,7 +144,6 @@ impl TokenAdmissions {
 }
 
 /// Returns the section `[cluster]` of a new node. Its seeds are the cores that are up, since the founders may be gone.
-fn settings(mut section: ClusterSection, seeds: Vec<String>) -> String {
-    section.seeds = seeds;
-    toml::to_string(&BTreeMap::from([("cluster", section)])).expect("it was read from TOML")
+fn settings(section: ClusterSection, seeds: Vec<String>) -> String {
+    toml::to_string(&BTreeMap::from([("cluster", section.for_other_node(seeds))])).expect("it was read from TOML")
 }

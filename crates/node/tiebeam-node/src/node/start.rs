@@ -94,11 +94,12 @@ pub(super) async fn on_machine(
     let listeners = Listeners::bind(&config).await?;
 
     tracing::debug!(node = %config.id(), dir = %config.node.dir.display(), "start: claiming the data directory");
-    let claim = claim_data_dir(&config)?;
+    let mut claim = claim_data_dir(&config)?;
     let incarnation = claim.incarnation;
 
     tracing::debug!(node = %config.id(), %incarnation, is_new = claim.is_new, "start: opening and verifying the data");
     let storage = open_storage(&config, incarnation)?;
+    claim.keep_partition_count(config.cluster.workflow_partitions, &storage.opened.groups())?;
     let machine = Machine { claim, http, https, validity: credentials.validity(), other_cores };
 
     tracing::debug!(node = %config.id(), quic = %config.listen.quic, "start: listening for other nodes");
@@ -254,9 +255,12 @@ fn check_sections_of_apps(config: &Config, apps: &[Arc<dyn Application>]) -> Res
 
 /// Locks the data directory, and checks that it is this node's and that this program has the features for its data.
 fn claim_data_dir(config: &Config) -> Result<Claim, DataDirError> {
-    let claim = data_dir::claim(&config.node.dir, config.id(), &config.cluster.name)?;
+    let mut claim = data_dir::claim(&config.node.dir, config.id(), &config.cluster.name)?;
     if config.role() == Role::Core {
         tier_file::adopt(&config.node.dir, TIER)?;
+    }
+    if config.storage.logs > 1 {
+        claim.allow_several_logs()?;
     }
     Ok(claim)
 }
@@ -269,7 +273,7 @@ fn open_storage(config: &Config, incarnation: Incarnation) -> Result<Storage, St
 
     repair::finish_interrupted(dir)?;
     // An edge has no groups, but the log also locks the directory against other processes.
-    let opened = log_files::open(dir, &disk)?;
+    let opened = log_files::open(config, &disk)?;
 
     let starts = Starts::load(dir, Arc::clone(&disk), incarnation).map_err(|source| unwritable(config, source))?;
     if config.role() == Role::Core {
@@ -288,6 +292,7 @@ fn cluster_config(
     let (cookie, previous) = config.cookies()?;
     let mut net = tiebeam_net::Config::new(config.listen.quic, incarnation, credentials, cookie);
     net.tier = TIER;
+    net.workflow_partitions = config.workflow_partitions()?;
     net.is_temporary = config.node.is_temporary();
     net.cookie_previous = previous;
     net.denied = config.deny_list().map_err(|error| StartError::Revoked(Box::new(error)))?;

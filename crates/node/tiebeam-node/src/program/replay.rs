@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use tiebeam_cluster::NODE_PORT;
 use tiebeam_net::input::{self, HostPort, HostPortError};
-use tiebeam_net::{AdminConnector, Cookie, Credentials};
+use tiebeam_net::{Cookie, Credentials};
 use tiebeam_workflow::{Registry, ReplayMismatch, ReplayReport};
 use tiebeam_world::error_chain;
 
@@ -109,10 +109,10 @@ impl Replay {
         // Nodes listen on IPv4 by default.
         addresses.sort_by_key(std::net::SocketAddr::is_ipv6);
 
-        // A client would repeat a refused connection until its timeout.
-        let probe = AdminConnector::new(credentials.clone(), cookie.clone(), addresses.clone())?;
-        probe.peer().await.map_err(|refusal| unreachable(refusal.to_string()))?;
-        Ok(Client::new(credentials, cookie, addresses)?)
+        match Client::connect(credentials, cookie, addresses).await {
+            Err(crate::ConnectError::Refused { reason }) => Err(unreachable(reason).into()),
+            connected => Ok(connected?),
+        }
     }
 }
 

@@ -38,8 +38,6 @@ const DIRECTORY_READ_PAUSE: Duration = Duration::from_millis(100);
 const NEXT_GROUP: &str = "groups/next";
 /// Group ids skip a multiple of this, which 1 to 10 divide. Replicas and leaders then continue their round-robin.
 const SKIPPED_IDS_UNIT: u64 = 2_520;
-/// The groups that a core may hold beside those of topics: the key store, and one for each workflow partition.
-const OWN_GROUPS: usize = 1 + tiebeam_layout::WORKFLOW_PARTITIONS as usize;
 /// The most groups that a core may hold before cluster version 3. Older programs can't open more.
 const VERSION_2_GROUPS_MAX: usize = 256;
 
@@ -172,7 +170,7 @@ impl Catalog {
         };
 
         counts.add(&added);
-        check_capacity(self.cluster_version().await?, &counts, topic, &added)?;
+        check_capacity(self.cluster_version().await?, self.workflow_partitions, &counts, topic, &added)?;
         if let Some(directory) = &entry.settings.directory {
             self.check_directory(directory, &added).await?;
         }
@@ -290,11 +288,14 @@ fn check(topic: &str, partitions: u32, replication: usize, cores: usize) -> Resu
 /// which `counts` includes.
 fn check_capacity(
     version: ClusterVersion,
+    workflow_partitions: u32,
     counts: &ReplicaCounts,
     topic: &str,
     added: &[PartitionMeta],
 ) -> Result<(), CreateTopicError> {
-    let groups = |node: &NodeId| OWN_GROUPS + counts.of_cores.get(node).copied().unwrap_or(0);
+    // A core may also hold the key store, and each partition of workflows.
+    let own_groups = 1 + workflow_partitions as usize;
+    let groups = |node: &NodeId| own_groups + counts.of_cores.get(node).copied().unwrap_or(0);
     let holders = added.iter().flat_map(|partition| &partition.replicas);
     match holders.map(|node| (*node, groups(node))).min_by_key(|(_, groups)| Reverse(*groups)) {
         Some((node, groups)) if groups > GROUPS_MAX => {
@@ -339,17 +340,21 @@ mod tests {
     #[test]
     fn core_takes_partitions_until_it_has_the_most_groups() {
         let layout = Layout::founded([NodeId(1)].into_iter().collect());
-        let check_at = |version, count: usize| {
+        let check_with = |version, workflows, count: usize| {
             let groups = (FIRST_TOPIC_GROUP.0..).take(count);
             let added: Vec<_> = groups.map(|group| assign_replicas(&layout, GroupId(group), 1)).collect();
             let mut counts = ReplicaCounts::empty(Arc::new(layout.clone()), 0, Revision::default());
             counts.add(&added);
-            check_capacity(version, &counts, "t", &added)
+            check_capacity(version, workflows, &counts, "t", &added)
         };
+        assert!(check_with(ClusterVersion::V5, 256, GROUPS_MAX - 257).is_ok());
+        assert!(check_with(ClusterVersion::V5, 256, GROUPS_MAX - 256).is_err());
+
+        let check_at = |version, count| check_with(version, 16, count);
         assert!(check_at(ClusterVersion::V2, 239).is_ok());
         assert!(matches!(check_at(ClusterVersion::V2, 240), Err(CreateTopicError::Upgrade(_))));
         let check = |count| check_at(ClusterVersion::V3, count);
-        assert!(check(GROUPS_MAX - OWN_GROUPS).is_ok());
-        assert!(matches!(check(GROUPS_MAX - OWN_GROUPS + 1), Err(CreateTopicError::Full { node: NodeId(1), .. })));
+        assert!(check(GROUPS_MAX - 17).is_ok());
+        assert!(matches!(check(GROUPS_MAX - 17 + 1), Err(CreateTopicError::Full { node: NodeId(1), .. })));
     }
 }

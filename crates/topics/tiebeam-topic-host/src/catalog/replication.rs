@@ -135,7 +135,7 @@ impl Catalog {
                 Some(cores_with(directory, self.kv.list(DIRECTORIES).await?)).filter(|cores| cores.len() >= count);
         }
 
-        let workflows = (0..tiebeam_layout::WORKFLOW_PARTITIONS).map(GroupSpec::of_workflows);
+        let workflows = (0..self.workflow_partitions).map(GroupSpec::of_workflows);
         let existing: Vec<GroupSpec> = specs(&entry.meta).into_iter().chain(workflows).collect();
         let others = counts.without(&entry.meta.partitions);
         let name: Arc<str> = entry.meta.name.as_str().into();

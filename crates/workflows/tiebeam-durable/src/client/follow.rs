@@ -261,7 +261,7 @@ impl TextFollower {
     /// Reads a page of events from the store.
     async fn read(&mut self, after: Option<Position>, last: u64) -> Result<(), DurableError> {
         let actor = self.subscription.actor.clone();
-        let partition = actor.partition();
+        let partition = self.client.partition_of(&actor);
         let request = protocol::Follow::Read { actor, after, last };
         let EventPage { is_reset, start, events, has_more } =
             self.client.request_follow(partition, request, CALL_TIMEOUT).await?;

@@ -3,7 +3,6 @@
 use futures::future::{BoxFuture, try_join_all};
 use serde::de::DeserializeOwned;
 use tiebeam_views::durable::{ActorSummary, ActorView, DeadLetter, Overview};
-use tiebeam_workflow::limits::PARTITIONS;
 
 use super::DurableActors;
 use crate::effects::ActorId;
@@ -52,7 +51,7 @@ impl DurableActors {
             let rows_after = rows_after.map(str::to_owned);
             actor.check().map_err(DurableError::Invalid)?;
             check_cursor(rows_after.as_deref().unwrap_or_default())?;
-            self.query(actor.partition(), Query::Show { actor, events_before, rows_after }).await
+            self.query(self.partition_of(&actor), Query::Show { actor, events_before, rows_after }).await
         })
     }
 
@@ -89,8 +88,8 @@ impl DurableActors {
         Box::pin(async move {
             tiebeam_world::consume_budget().await;
             check_page(kind, 1)?;
-            let number = id / u64::from(PARTITIONS);
-            let partition = (id % u64::from(PARTITIONS)) as u32;
+            let number = id / u64::from(self.partition_count());
+            let partition = (id % u64::from(self.partition_count())) as u32;
             let request = Request::Resolve { kind: kind.to_owned(), number, retries };
             let (response, was_repeated) = self.request(partition, &request, CALL_TIMEOUT).await;
             match parse(response)? {
@@ -104,7 +103,7 @@ impl DurableActors {
     }
 
     async fn query_all<T: DeserializeOwned>(&self, query: Query) -> Result<Vec<T>, DurableError> {
-        try_join_all((0..PARTITIONS).map(|partition| self.query(partition, query.clone()))).await
+        try_join_all((0..self.partition_count()).map(|partition| self.query(partition, query.clone()))).await
     }
 
     async fn query<T: DeserializeOwned>(&self, partition: u32, query: Query) -> Result<T, DurableError> {

@@ -32,7 +32,7 @@ struct Session<'a> {
 
 impl DurableActors {
     pub(super) fn subscribe(&self, actor: ActorId) -> Subscription {
-        let partition = actor.partition();
+        let partition = self.partition_of(&actor);
         let start_task = || drop(tiebeam_world::spawn("durable.followers", self.clone().keep_session(partition)));
         self.0.followers[partition as usize].subscribe(actor, start_task)
     }

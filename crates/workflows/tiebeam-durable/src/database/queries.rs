@@ -4,7 +4,6 @@ use serde_json::Value;
 use tiebeam_views::durable::{
     ActorSummary, ActorView, DeadLetter, EventView, MessageView, RowView, TimerView, quote_large_integers,
 };
-use tiebeam_workflow::limits::PARTITIONS;
 
 use super::Database;
 use crate::effects::ActorId;
@@ -89,7 +88,7 @@ impl Database {
     /// Returns the dead letters of a kind from the id `first` on, and whether they are the last.
     pub(crate) fn dead_letters(&self, kind: &str, first: u64, limit: u32) -> (Vec<DeadLetter>, bool) {
         let prefix = Key::of(DEAD_LETTERS).text(kind);
-        let partitions = u64::from(PARTITIONS);
+        let partitions = u64::from(self.partition_count);
         let from = prefix.clone().number(first.saturating_sub(self.partition.into()).div_ceil(partitions));
         let (rows, is_last) = self.rows.scan(&prefix, &from, (limit as usize, JOB_BYTES));
 

@@ -14,7 +14,7 @@ fn actor() -> ActorId {
 
 fn database() -> Database {
     let rows = Overlay::new(Replica::Memory(Arc::new(MemoryLog::new()), ClusterClock::default()));
-    Database::open(rows, actor().partition())
+    Database::open(rows, actor().partition(), PARTITIONS)
 }
 
 fn id(number: u8) -> ItemId {

@@ -39,7 +39,9 @@ impl Engines {
         let led = BTreeMap::clone(&lock(&self.0.led));
         let mut sum = Overview::default();
         for (partition, group) in led {
-            sum.add(overview(&Database::open(Overlay::new(Replica::Raft(group)), partition), &self.0, patience));
+            let database =
+                Database::open(Overlay::new(Replica::Raft(group)), partition, self.0.client.partition_count());
+            sum.add(overview(&database, &self.0, patience));
         }
         for kind in &mut sum.kinds {
             kind.nodes = nodes_with(&self.0, &kind.kind);

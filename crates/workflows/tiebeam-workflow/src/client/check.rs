@@ -7,8 +7,8 @@ use tiebeam_views::binding::Bindings;
 use tiebeam_wire::ClusterVersion;
 use tiebeam_world::error_chain;
 
+use super::Workflows;
 use super::deploy::DeployError;
-use super::{Workflows, partition_of};
 use crate::binding::{BindingSource, needs_operator, resolve_references, substitute, unbound_api_tasks};
 use crate::definition::{DefinitionProblem, check_definition, find_newer_part, parse_definition, uses_bindings};
 use crate::history::HistoryError;
@@ -108,7 +108,7 @@ impl Workflows {
             .map(|machine| unbound_api_tasks(&machine, &Bindings::default()))
             .unwrap_or_default();
         let is_needed = tasks.iter().any(|(_, action)| needs_operator(action));
-        if is_needed && self.cluster_version(partition_of(name)).await? >= ClusterVersion::V4 {
+        if is_needed && self.cluster_version(self.partition_of(name)).await? >= ClusterVersion::V4 {
             store.approve(name, source).await.map_err(DeployError::Unchecked)?;
         }
         Ok(())

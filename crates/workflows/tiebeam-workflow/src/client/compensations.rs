@@ -4,7 +4,7 @@ use futures::future::BoxFuture;
 use tiebeam_wire::ClusterVersion;
 
 use super::operate::{RETRIED, reply_error};
-use super::{OperateError, Workflows, WorkflowsError, partition_of};
+use super::{OperateError, Workflows, WorkflowsError};
 use crate::command::{Command, Refusal, Reply};
 use crate::compensation::{Action, Request};
 use crate::event::{Event, StepId};
@@ -29,8 +29,8 @@ impl Workflows {
         note: &'a str,
     ) -> BoxFuture<'a, Result<(), OperateError>> {
         Box::pin(async move {
-            if self.cluster_version(partition_of(id)).await? < ClusterVersion::V4 {
-                return Err(reply_error(id, SKIPPED, Reply::Refused(Refusal::NeedsVersion4)));
+            if self.cluster_version(self.partition_of(id)).await? < ClusterVersion::V4 {
+                return Err(reply_error(self, id, SKIPPED, Reply::Refused(Refusal::NeedsVersion4)));
             }
 
             let view = self.status(id).await?.ok_or_else(|| OperateError::Unknown(id.to_owned()))?;
@@ -55,8 +55,8 @@ impl Workflows {
     /// Makes a compensating instance begin its next attempt now.
     pub(super) fn retry_compensation<'a>(&'a self, id: &'a str) -> BoxFuture<'a, Result<(), OperateError>> {
         Box::pin(async move {
-            if self.cluster_version(partition_of(id)).await? < ClusterVersion::V4 {
-                return Err(reply_error(id, RETRIED, Reply::NotStuck { status: Status::Compensating }));
+            if self.cluster_version(self.partition_of(id)).await? < ClusterVersion::V4 {
+                return Err(reply_error(self, id, RETRIED, Reply::NotStuck { status: Status::Compensating }));
             }
             // Otherwise the compensations have ended in the meantime.
             if let Some(step) = self.open_compensation(id).await? {
@@ -85,10 +85,10 @@ impl Workflows {
         // Both commands are in one entry of the log, so that a stuck instance makes no attempt before it has the
         // request.
         let both = Command::Batch(vec![send, Command::Resume { id: id.to_owned() }]);
-        let reply = match self.propose(partition_of(id), &both).await? {
+        let reply = match self.propose(self.partition_of(id), &both).await? {
             Reply::Batch(mut replies) if replies.len() == 2 => replies.remove(0),
             other => other,
         };
-        if reply == Reply::Sent { Ok(()) } else { Err(reply_error(id, what, reply)) }
+        if reply == Reply::Sent { Ok(()) } else { Err(reply_error(self, id, what, reply)) }
     }
 }

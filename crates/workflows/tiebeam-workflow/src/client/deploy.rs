@@ -7,11 +7,10 @@ use futures::future::BoxFuture;
 use tiebeam_states::definition::{SEARCH_ATTRIBUTES, search_attributes};
 use tiebeam_states::source::Document;
 
-use super::{Started, Workflows, WorkflowsError, partition_of, unexpected};
+use super::{Started, Workflows, WorkflowsError, unexpected};
 use crate::command::{Command, Definition, Refusal, Reply, StartInstance};
 use crate::definition::{DefinitionProblem, name_problem};
 use crate::execution::{self, InvalidJson};
-use crate::limits::PARTITIONS;
 use crate::operation::Operation;
 use crate::query::{Answer, DefinitionSummary, Query};
 use crate::search::Attributes;
@@ -165,16 +164,16 @@ impl Workflows {
             return Err(DeployError::Name(problem));
         }
         let source = self.check_definition(name, source).await?;
-        if with_attributes(&source).is_some() && !self.is_upgraded(partition_of(name)).await? {
+        if with_attributes(&source).is_some() && !self.is_upgraded(self.partition_of(name)).await? {
             return Err(DeployError::Refused { name: name.to_owned(), refusal: Refusal::NeedsUpgrade });
         }
         self.approve(name, &source).await?;
         let at_ms = self.client.clock().now_ms();
         let command = Command::Deploy { name: name.to_owned(), source, at_ms };
-        match self.propose(partition_of(name), &command).await? {
+        match self.propose(self.partition_of(name), &command).await? {
             Reply::Deployed { version, is_new } => Ok(Deployed { version, is_new }),
             Reply::Refused(refusal) => Err(DeployError::Refused { name: name.to_owned(), refusal }),
-            other => Err(unexpected_reply(partition_of(name), &other).into()),
+            other => Err(unexpected_reply(self.partition_of(name), &other).into()),
         }
     }
 
@@ -186,7 +185,7 @@ impl Workflows {
     /// # Errors
     /// [`RequestError`](crate::RequestError); trying again is safe.
     pub async fn undeploy(&self, name: &str) -> Result<bool, WorkflowsError> {
-        let partition = partition_of(name);
+        let partition = self.partition_of(name);
         let command = Command::RemoveDefinition { name: name.to_owned(), at_ms: self.client.clock().now_ms() };
         match self.propose(partition, &command).await? {
             Reply::DefinitionRemoved => Ok(true),
@@ -201,9 +200,12 @@ impl Workflows {
     /// # Errors
     /// [`RequestError`](crate::RequestError)
     pub async fn definition(&self, name: &str, version: Option<u32>) -> Result<Option<Definition>, WorkflowsError> {
-        match self.query_partition(partition_of(name), &Query::Definition { name: name.to_owned(), version }).await? {
+        match self
+            .query_partition(self.partition_of(name), &Query::Definition { name: name.to_owned(), version })
+            .await?
+        {
             Answer::Definition(definition) => Ok(definition),
-            other => Err(unexpected(partition_of(name), &other)),
+            other => Err(unexpected(self.partition_of(name), &other)),
         }
     }
 
@@ -213,7 +215,7 @@ impl Workflows {
     /// [`RequestError`](crate::RequestError) of the first partition that failed.
     pub fn definitions(&self) -> BoxFuture<'_, Result<Vec<DefinitionSummary>, WorkflowsError>> {
         Box::pin(async move {
-            let each = (0..PARTITIONS).map(|partition| self.definitions_of(partition));
+            let each = (0..self.partition_count()).map(|partition| self.definitions_of(partition));
             let mut all: Vec<DefinitionSummary> = self.gather(each.collect()).await?;
             all.sort_by(|a, b| a.name.cmp(&b.name));
             Ok(all)
@@ -292,7 +294,7 @@ impl Workflows {
                 attributes.extend(search_attributes(&document.value, &parsed).map_err(bad_attribute)?);
             }
 
-            let partition = partition_of(id);
+            let partition = self.partition_of(id);
             let version = definition.version;
             let at_ms = self.timestamp_ms(partition).await?.max(earliest_ms);
             let start = StartInstance { id: id.to_owned(), definition: name.to_owned(), version, input, at_ms };

@@ -3,7 +3,7 @@
 use futures::future::BoxFuture;
 use tiebeam_states::execution::MapRunUpdate;
 
-use super::{OperateError, Workflows, WorkflowsError, partition_of};
+use super::{OperateError, Workflows, WorkflowsError};
 use crate::compaction::redrive_times;
 use crate::execution::UPDATE_MAP_RUN;
 use crate::history::{self, ExecutionReport, HistoryError};
@@ -55,6 +55,6 @@ impl Workflows {
     /// [`RequestError`](crate::RequestError) for the partition of `id`.
     #[doc(hidden)]
     pub async fn is_finalized(&self, id: &str) -> Result<bool, WorkflowsError> {
-        self.is_upgraded(partition_of(id)).await
+        self.is_upgraded(self.partition_of(id)).await
     }
 }

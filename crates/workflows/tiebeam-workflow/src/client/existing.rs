@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tiebeam_log::ClientError;
 
-use super::{Workflows, WorkflowsError, partition_of};
+use super::{Workflows, WorkflowsError};
 use crate::command::{Refusal, Reply};
 use crate::query::CODE_VERSION;
 
@@ -24,7 +24,7 @@ impl Workflows {
             return Ok(reply);
         }
         let Some(existing) = self.details(id).await? else {
-            let partition = partition_of(id);
+            let partition = self.partition_of(id);
             let last = format!("an earlier instance {id:?} was removed during the start");
             let source = ClientError { group: self.routes[partition as usize].group, waited: Duration::ZERO, last };
             return Err(WorkflowsError::Client { partition, source });

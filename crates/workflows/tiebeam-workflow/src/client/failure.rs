@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 
-use super::{OperateError, Workflows, WorkflowsError, partition_of, unexpected};
+use super::{OperateError, Workflows, WorkflowsError, unexpected};
 use crate::compaction::is_compacted;
 use crate::event::{Event, effective};
 use crate::failure::Failure;
@@ -27,7 +27,7 @@ impl Workflows {
     pub fn stop<'a>(&'a self, id: &'a str, why: &'a Failure) -> BoxFuture<'a, Result<(), OperateError>> {
         Box::pin(async move {
             let mut reason = why.to_reason(REASON_BYTES_MAX);
-            if reason.len() > ERROR_BYTES_MAX && !self.is_upgraded(partition_of(id)).await? {
+            if reason.len() > ERROR_BYTES_MAX && !self.is_upgraded(self.partition_of(id)).await? {
                 reason = why.to_reason(ERROR_BYTES_MAX);
             }
 
@@ -108,7 +108,7 @@ impl Workflows {
     /// [`RequestError`](crate::RequestError)
     #[doc(hidden)]
     pub async fn last_event_ms(&self, instance: &InstanceView) -> Result<Option<i64>, WorkflowsError> {
-        let partition = partition_of(&instance.id);
+        let partition = self.partition_of(&instance.id);
         let query = Query::History { id: instance.id.clone(), from: instance.position.saturating_sub(1), limit: 1 };
         match self.query_partition(partition, &query).await? {
             Answer::History(events) => Ok(events.last().map(|recorded| recorded.at_ms)),

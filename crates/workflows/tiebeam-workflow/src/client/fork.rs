@@ -6,7 +6,7 @@ use tiebeam_states::definition::search_attributes;
 use tiebeam_wire::ClusterVersion;
 
 use super::deploy::{unexpected_reply, with_attributes};
-use super::{OperateError, Started, Workflows, WorkflowsError, partition_of};
+use super::{OperateError, Started, Workflows, WorkflowsError};
 use crate::command::{Command, Fork, Refusal, Reply, StartInstance};
 use crate::compaction::{self, is_compacted};
 use crate::event::{Event, RecordedEvent, effective, redrives};
@@ -149,12 +149,12 @@ impl Workflows {
                 definition: details.view.definition.clone(),
                 version: details.version,
                 input: input.unwrap_or(details.input),
-                at_ms: self.timestamp_ms(partition_of(new_id)).await?,
+                at_ms: self.timestamp_ms(self.partition_of(new_id)).await?,
             };
 
             let mut attributes =
                 if kept.is_empty() { self.attributes_of_input(&start).await? } else { self.own_attributes(id).await? };
-            if has_new_input && self.cluster_version(partition_of(new_id)).await? >= ClusterVersion::V3 {
+            if has_new_input && self.cluster_version(self.partition_of(new_id)).await? >= ClusterVersion::V3 {
                 attributes.insert(REPLACES_ATTRIBUTE.to_owned(), id.to_owned());
             }
             let started = self.start_fork(id, Fork { start, events: kept }, attributes, Vec::new()).await?;
@@ -203,7 +203,7 @@ impl Workflows {
             (false, false) => Operation::Fork { fork, attributes },
         };
 
-        let partition = partition_of(&new_id);
+        let partition = self.partition_of(&new_id);
         let mut reply = self.operate_before(partition, operation.clone(), &signals).await?;
         if reply == Reply::NotDeployed {
             let definition = self.definition(&name, Some(version)).await?;

@@ -7,12 +7,12 @@ use futures::future::BoxFuture;
 use tiebeam_states::history::HistoryEvent;
 use tiebeam_wire::codec;
 
-use super::{Workflows, WorkflowsError, partition_of, unexpected};
+use super::{Workflows, WorkflowsError, unexpected};
 use crate::compaction::{is_compacted, lacks_checkpoint};
 use crate::dry_run::{self, DryRun, DryRunError, TaskOutcome};
 use crate::event::RecordedEvent;
 use crate::history::{self, HistoryEntry, HistoryError, ReplayError};
-use crate::limits::{PAGE_MAX, PARTITIONS};
+use crate::limits::PAGE_MAX;
 use crate::query::{Answer, InstanceDetails, InstanceFilter, Query, Status};
 use crate::wf::{RESULT_VERSION, query_result_step};
 
@@ -25,9 +25,9 @@ impl Workflows {
     /// # Errors
     /// [`RequestError`](crate::RequestError)
     pub async fn details(&self, id: &str) -> Result<Option<InstanceDetails>, WorkflowsError> {
-        match self.query_partition(partition_of(id), &Query::Details { id: id.to_owned() }).await? {
+        match self.query_partition(self.partition_of(id), &Query::Details { id: id.to_owned() }).await? {
             Answer::Details(details) => Ok(details.map(|details| *details)),
-            other => Err(unexpected(partition_of(id), &other)),
+            other => Err(unexpected(self.partition_of(id), &other)),
         }
     }
 
@@ -52,7 +52,7 @@ impl Workflows {
     /// [`RequestError`](crate::RequestError)
     pub async fn wait_existing(&self, id: &str, timeout: Duration) -> Result<Option<InstanceDetails>, WorkflowsError> {
         let query = Query::Outcome { id: id.to_owned() };
-        match self.query_stale(partition_of(id), &query, timeout).await? {
+        match self.query_stale(self.partition_of(id), &query, timeout).await? {
             // The answer of a replica that lags behind is enough, because a finished instance stays finished. A stuck
             // one may run again.
             Some(Answer::Details(Some(ended))) if ended.view.status.is_finished() => Ok(Some(*ended)),
@@ -67,7 +67,7 @@ impl Workflows {
     /// # Errors
     /// [`RequestError`](crate::RequestError)
     pub async fn query(&self, id: &str, name: &str) -> Result<Option<Bytes>, WorkflowsError> {
-        let partition = partition_of(id);
+        let partition = self.partition_of(id);
         let step = query_result_step(name);
         match self.query_partition(partition, &Query::StepResult { id: id.to_owned(), step }).await? {
             Answer::StepResult(result) => {
@@ -90,7 +90,7 @@ impl Workflows {
     ) -> BoxFuture<'a, Result<Vec<InstanceDetails>, WorkflowsError>> {
         Box::pin(async move {
             let limit = limit.min(PAGE_MAX);
-            let each = (0..PARTITIONS).map(|partition| async move {
+            let each = (0..self.partition_count()).map(|partition| async move {
                 match self.query_partition(partition, &Query::List { filter: filter.clone(), limit }).await? {
                     Answer::List(page) => Ok(page),
                     other => Err(unexpected(partition, &other)),
@@ -126,7 +126,7 @@ impl Workflows {
         loop {
             let from = u32::try_from(all.len()).unwrap_or(u32::MAX);
             match self
-                .query_partition(partition_of(id), &Query::History { id: id.to_owned(), from, limit: PAGE_MAX })
+                .query_partition(self.partition_of(id), &Query::History { id: id.to_owned(), from, limit: PAGE_MAX })
                 .await?
             {
                 Answer::History(page) if page.is_empty() => return Ok(all),
@@ -136,7 +136,7 @@ impl Workflows {
                     }
                     all.extend(page);
                 }
-                other => return Err(unexpected(partition_of(id), &other)),
+                other => return Err(unexpected(self.partition_of(id), &other)),
             }
         }
     }
@@ -146,9 +146,12 @@ impl Workflows {
         if read.is_empty() {
             return Ok(true);
         }
-        match self.query_partition(partition_of(id), &Query::History { id: id.to_owned(), from: 0, limit: 1 }).await? {
+        match self
+            .query_partition(self.partition_of(id), &Query::History { id: id.to_owned(), from: 0, limit: 1 })
+            .await?
+        {
             Answer::History(page) => Ok(page.first() == read.first()),
-            other => Err(unexpected(partition_of(id), &other)),
+            other => Err(unexpected(self.partition_of(id), &other)),
         }
     }
 
@@ -234,7 +237,7 @@ impl Workflows {
         let version = details.version;
         // The partition of the instance keeps the version for as long as the history, but that of the name may not.
         let query = Query::Definition { name: name.clone(), version: Some(version) };
-        let definition = match self.query_partition(partition_of(&id), &query).await? {
+        let definition = match self.query_partition(self.partition_of(&id), &query).await? {
             Answer::Definition(Some(copy)) => Some(copy),
             _ => self.definition(&name, Some(version)).await?,
         };

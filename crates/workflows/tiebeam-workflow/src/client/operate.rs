@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::deploy::unexpected_reply;
-use super::{ForkError, Workflows, WorkflowsError, partition_of};
+use super::{ForkError, Workflows, WorkflowsError};
 use crate::command::{Command, Message, Refusal, Reply};
 use crate::operation::Operation;
 use crate::query::{InstanceDetails, Status};
@@ -152,11 +152,11 @@ impl Workflows {
         let message = Message::Cancel { reason: reason.to_owned() };
         let cancel = Command::Send { id: id.to_owned(), message_id: tiebeam_world::random(), message };
         let both = Command::Batch(vec![Command::Resume { id: id.to_owned() }, cancel]);
-        let reply = match self.propose(partition_of(id), &both).await? {
+        let reply = match self.propose(self.partition_of(id), &both).await? {
             Reply::Batch(mut replies) if replies.len() == 2 => replies.remove(1),
             other => other,
         };
-        if reply == Reply::Sent { Ok(()) } else { Err(reply_error(id, "cancelled", reply)) }
+        if reply == Reply::Sent { Ok(()) } else { Err(reply_error(self, id, "cancelled", reply)) }
     }
 
     pub(super) async fn cancel_unless_stuck(&self, id: &str, reason: &str) -> Result<(), OperateError> {
@@ -164,9 +164,9 @@ impl Workflows {
         // The message id is the same for every attempt that the client makes, so that the partition recognises a
         // repetition.
         let command = Command::Send { id: id.to_owned(), message_id: tiebeam_world::random(), message };
-        match self.propose(partition_of(id), &command).await? {
+        match self.propose(self.partition_of(id), &command).await? {
             Reply::Sent => Ok(()),
-            other => Err(reply_error(id, "cancelled", other)),
+            other => Err(reply_error(self, id, "cancelled", other)),
         }
     }
 
@@ -178,7 +178,7 @@ impl Workflows {
     /// [`OperateError`]
     pub async fn retry(&self, id: &str) -> Result<(), OperateError> {
         self.check_not_replaced(id).await?;
-        let at_ms = self.timestamp_ms(partition_of(id)).await?;
+        let at_ms = self.timestamp_ms(self.partition_of(id)).await?;
         let retry = if self.has_version_5(id).await? {
             Operation::Retry { id: id.to_owned(), at_ms }
         } else {
@@ -188,7 +188,7 @@ impl Workflows {
         match self.reopen(id, retry).await? {
             Reply::Resumed => Ok(()),
             Reply::NotStuck { status: Status::Compensating } => self.retry_compensation(id).await,
-            other => Err(reply_error(id, RETRIED, other)),
+            other => Err(reply_error(self, id, RETRIED, other)),
         }
     }
 
@@ -200,16 +200,16 @@ impl Workflows {
             return self.redrive(id, &format!("revived-at-{position}")).await;
         }
 
-        let at_ms = self.timestamp_ms(partition_of(id)).await?;
+        let at_ms = self.timestamp_ms(self.partition_of(id)).await?;
         match self.reopen(id, Operation::Revive { id: id.clone(), position, at_ms }).await? {
             Reply::Resumed => Ok(()),
-            other => Err(reply_error(id, "revived", other)),
+            other => Err(reply_error(self, id, "revived", other)),
         }
     }
 
     /// Proposes an operation that makes an instance run again. Copies the definition to its partition if necessary.
     async fn reopen(&self, id: &str, operation: Operation) -> Result<Reply, OperateError> {
-        let partition = partition_of(id);
+        let partition = self.partition_of(id);
         let reply = self.operate(partition, operation.clone()).await?;
         if reply != Reply::NotDeployed {
             return Ok(reply);
@@ -231,19 +231,19 @@ impl Workflows {
     /// [`OperateError`]
     pub async fn resolve(&self, id: &str, note: &str) -> Result<(), OperateError> {
         let command = Command::Resolve { id: id.to_owned(), note: note.to_owned() };
-        match self.propose(partition_of(id), &command).await? {
+        match self.propose(self.partition_of(id), &command).await? {
             Reply::Resolved => Ok(()),
-            other => Err(reply_error(id, "resolved", other)),
+            other => Err(reply_error(self, id, "resolved", other)),
         }
     }
 }
 
-pub(super) fn reply_error(id: &str, what: &'static str, reply: Reply) -> OperateError {
+pub(super) fn reply_error(workflows: &Workflows, id: &str, what: &'static str, reply: Reply) -> OperateError {
     let id = id.to_owned();
     match reply {
         Reply::Unknown => OperateError::Unknown(id),
         Reply::Ended { status } | Reply::NotStuck { status } => OperateError::Status { id, status, what },
         Reply::Refused(refusal) => OperateError::Refused { id, what, refusal },
-        other => unexpected_reply(partition_of(&id), &other).into(),
+        other => unexpected_reply(workflows.partition_of(&id), &other).into(),
     }
 }

@@ -8,7 +8,6 @@ use futures::future::try_join_all;
 use tiebeam_world::lock;
 
 use super::{Workflows, WorkflowsError};
-use crate::limits::PARTITIONS;
 
 /// How long a partial list waits for a partition. An election takes less time.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -32,7 +31,8 @@ impl Workflows {
         let names: Vec<_> = lock(self.missing.as_deref()?).iter().map(|number| format!("workflow/{number}")).collect();
         let count = names.len();
         let names = names.join(", ");
-        (count > 0).then(|| format!("the list lacks {count} of {PARTITIONS} partitions, which gave no answer: {names}"))
+        let all = self.partition_count();
+        (count > 0).then(|| format!("the list lacks {count} of {all} partitions, which gave no answer: {names}"))
     }
 
     /// Joins the parts of a list, of which `parts` has one for each partition.
@@ -53,7 +53,7 @@ impl Workflows {
         let Some(missing) = self.missing.as_deref().filter(|_| error.is_retryable()) else { return Err(error) };
         let mut missing = lock(missing);
         missing.insert(partition);
-        if missing.len() < PARTITIONS as usize { Ok(()) } else { Err(error) }
+        if missing.len() < self.routes.len() { Ok(()) } else { Err(error) }
     }
 }
 
@@ -63,6 +63,7 @@ mod tests {
     use tiebeam_wire::GroupId;
 
     use super::*;
+    use crate::limits::PARTITIONS;
     use crate::{Registry, TestKit};
 
     /// Lists the numbers of the partitions, of which only the first `online` answer.

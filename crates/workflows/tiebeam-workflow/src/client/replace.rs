@@ -5,7 +5,7 @@ use futures::future::BoxFuture;
 
 use super::fork::{ForkError, REPLACES_ATTRIBUTE};
 use super::search::unexpected;
-use super::{OperateError, Started, Workflows, WorkflowsError, partition_of};
+use super::{OperateError, Started, Workflows, WorkflowsError};
 use crate::command::{Fork, Refusal, Reply, StartInstance};
 use crate::compaction::is_compacted;
 use crate::earlier_work;
@@ -160,7 +160,7 @@ impl Workflows {
         let version = fork.start.version;
 
         attributes.extend(successor.selection.attributes);
-        if self.is_upgraded(partition_of(id)).await? {
+        if self.is_upgraded(self.partition_of(id)).await? {
             // This comes first, so that no replacement exists that its predecessor doesn't name.
             self.name_replacement(id, &new_id).await?;
             attributes.insert(REPLACES_ATTRIBUTE.to_owned(), id.clone());
@@ -208,7 +208,7 @@ impl Workflows {
             return Ok(());
         }
 
-        let partition = partition_of(id);
+        let partition = self.partition_of(id);
         let reports = match self.query_index(partition, IndexQuery::Reports { id: id.to_owned() }).await? {
             IndexAnswer::Reports(reports) => reports,
             other => return Err(unexpected(partition, &other)),
@@ -246,7 +246,7 @@ impl Workflows {
             ReplacementKeys::New => Inheritance::default(),
         };
 
-        let at_ms = self.timestamp_ms(partition_of(&successor.id)).await?.max(successor.earliest_ms);
+        let at_ms = self.timestamp_ms(self.partition_of(&successor.id)).await?.max(successor.earliest_ms);
         let start =
             StartInstance { id: successor.id.clone(), definition, version, input: successor.input.clone(), at_ms };
         let attributes = self.attributes_of_input(&start).await?;

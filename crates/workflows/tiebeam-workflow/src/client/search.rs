@@ -4,10 +4,10 @@ use futures::future::{BoxFuture, try_join_all};
 use tiebeam_wire::ClusterVersion;
 
 use super::operate::reply_error;
-use super::{OperateError, Workflows, WorkflowsError, partition_of};
+use super::{OperateError, Workflows, WorkflowsError};
 use crate::command::{Command, Refusal, Reply};
 use crate::dispatcher::WaitReason;
-use crate::limits::{PAGE_MAX, PARTITIONS};
+use crate::limits::PAGE_MAX;
 use crate::operation::Operation;
 use crate::query::{InstanceFilter, InstanceView};
 use crate::search::{Attributes, Found, IndexAnswer, IndexQuery, Search};
@@ -26,7 +26,7 @@ impl Workflows {
             if !self.is_upgraded(0).await? {
                 return self.search_by_list(search).await;
             }
-            let each = (0..PARTITIONS).map(|partition| self.search_partition(partition, search.clone()));
+            let each = (0..self.partition_count()).map(|partition| self.search_partition(partition, search.clone()));
             let mut all: Vec<Found> = self.gather(each.collect()).await?;
             all.sort_by_cached_key(|found| std::cmp::Reverse(found.rank()));
             all.truncate(search.limit.min(PAGE_MAX) as usize);
@@ -39,7 +39,7 @@ impl Workflows {
     /// # Errors
     /// [`RequestError`](crate::RequestError)
     pub async fn attributes(&self, id: &str) -> Result<Option<Attributes>, WorkflowsError> {
-        let partition = partition_of(id);
+        let partition = self.partition_of(id);
         if !self.is_upgraded(partition).await? {
             return Ok(self.status(id).await?.map(|_| Attributes::new()));
         }
@@ -64,7 +64,7 @@ impl Workflows {
     }
 
     async fn query_waiting(&self, instance: &InstanceView) -> Result<Waiting, WorkflowsError> {
-        let partition = partition_of(&instance.id);
+        let partition = self.partition_of(&instance.id);
         if instance.status.is_finished() || !self.is_upgraded(partition).await? {
             return Ok(Waiting::default());
         }
@@ -80,9 +80,9 @@ impl Workflows {
     /// # Errors
     /// [`OperateError`]; attributes need cluster version 3.
     pub async fn set_attributes(&self, id: &str, attributes: Attributes) -> Result<(), OperateError> {
-        match self.operate(partition_of(id), Operation::SetAttributes { id: id.to_owned(), attributes }).await? {
+        match self.operate(self.partition_of(id), Operation::SetAttributes { id: id.to_owned(), attributes }).await? {
             Reply::Sent => Ok(()),
-            other => Err(reply_error(id, "given attributes", other)),
+            other => Err(reply_error(self, id, "given attributes", other)),
         }
     }
 
@@ -94,14 +94,14 @@ impl Workflows {
     /// [`OperateError`]; this needs cluster version 3.
     pub async fn redrive(&self, id: &str, token: &str) -> Result<(), OperateError> {
         self.check_not_replaced(id).await?;
-        let at_ms = self.timestamp_ms(partition_of(id)).await?;
+        let at_ms = self.timestamp_ms(self.partition_of(id)).await?;
         match self
-            .operate(partition_of(id), Operation::Redrive { id: id.to_owned(), token: token.to_owned(), at_ms })
+            .operate(self.partition_of(id), Operation::Redrive { id: id.to_owned(), token: token.to_owned(), at_ms })
             .await?
         {
             Reply::Resumed => Ok(()),
             Reply::NotDeployed => Err(OperateError::NoDefinition(id.to_owned())),
-            other => Err(reply_error(id, "redriven", other)),
+            other => Err(reply_error(self, id, "redriven", other)),
         }
     }
 
@@ -115,7 +115,7 @@ impl Workflows {
             if !self.is_upgraded(0).await? {
                 return Ok(None);
             }
-            let each = (0..PARTITIONS).map(|partition| async move {
+            let each = (0..self.partition_count()).map(|partition| async move {
                 match self.query_index(partition, IndexQuery::Statistics).await? {
                     IndexAnswer::Statistics(statistics) => Ok(statistics),
                     other => Err(unexpected(partition, &other)),

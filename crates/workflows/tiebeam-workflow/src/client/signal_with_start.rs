@@ -5,7 +5,7 @@ use futures::future::BoxFuture;
 use tiebeam_states::definition::search_attributes;
 
 use super::deploy::{unexpected_reply, with_attributes};
-use super::{NewInstance, OperateError, StartDeployedError, Started, Workflows, partition_of};
+use super::{NewInstance, OperateError, StartDeployedError, Started, Workflows};
 use crate::command::{Command, Definition, Refusal, Reply, StartInstance};
 use crate::execution::{self, InvalidJson};
 use crate::operation::{Operation, SignalWithStart};
@@ -64,7 +64,7 @@ impl Workflows {
                 }
             };
 
-            let partition = partition_of(&new.id);
+            let partition = self.partition_of(&new.id);
             let version = definition.as_ref().map_or(0, |definition| definition.version);
             let at_ms = self.timestamp_ms(partition).await?;
             let operation = Operation::SignalWithStart(Box::new(SignalWithStart {

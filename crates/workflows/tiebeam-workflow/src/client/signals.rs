@@ -5,7 +5,7 @@ use tiebeam_wire::ClusterVersion;
 
 use super::operate::reply_error;
 use super::search::unexpected;
-use super::{OperateError, Workflows, partition_of};
+use super::{OperateError, Workflows};
 use crate::command::{Command, Message, Refusal, Reply};
 use crate::operation::{Operation, SendSignal};
 use crate::search::{IndexAnswer, IndexQuery};
@@ -37,9 +37,9 @@ impl Workflows {
     /// # Errors
     /// [`OperateError`]; this needs cluster version 4.
     pub async fn unread_signals(&self, id: &str) -> Result<Vec<UnreadSignal>, OperateError> {
-        let partition = partition_of(id);
+        let partition = self.partition_of(id);
         if self.cluster_version(partition).await? < ClusterVersion::V4 {
-            return Err(reply_error(id, "asked for its signals", Reply::Refused(Refusal::NeedsVersion4)));
+            return Err(reply_error(self, id, "asked for its signals", Reply::Refused(Refusal::NeedsVersion4)));
         }
         match self.query_index(partition, IndexQuery::Signals { id: id.to_owned() }).await? {
             IndexAnswer::Signals(signals) => signals.ok_or_else(|| OperateError::Unknown(id.to_owned())),
@@ -77,7 +77,7 @@ impl Workflows {
         payload: Bytes,
         key: Option<&str>,
     ) -> Result<(), OperateError> {
-        let partition = partition_of(id);
+        let partition = self.partition_of(id);
         let message_id = match key {
             Some(key) => message_id([name.as_bytes(), key.as_bytes(), &payload]),
             None => tiebeam_world::random(),
@@ -100,7 +100,7 @@ impl Workflows {
 
         match reply {
             Reply::Sent => Ok(()),
-            other => Err(reply_error(id, "signalled", other)),
+            other => Err(reply_error(self, id, "signalled", other)),
         }
     }
 }

@@ -7,7 +7,7 @@ use futures::future::BoxFuture;
 use tiebeam_wire::{ClusterVersion, Instant};
 use tiebeam_world::error_chain;
 
-use super::{StartDeployedError, StartError, Started, Workflows, WorkflowsError, partition_of};
+use super::{StartDeployedError, StartError, Started, Workflows, WorkflowsError};
 use crate::limits::BATCH_BYTES_MAX;
 use crate::query::{CODE_VERSION, InstanceDetails};
 use crate::start_request::{StartOutcome, StartRequest, StartResponse, Target};
@@ -126,7 +126,7 @@ impl Workflows {
         input: &Bytes,
         wait: Duration,
     ) -> Result<LeaderAnswer, WorkflowsError> {
-        let partition = partition_of(id);
+        let partition = self.partition_of(id);
         let declined = || LeaderAnswer { response: StartResponse::Declined, was_tried_before: false };
         let is_too_large = id.len() + name.len() + input.len() > BATCH_BYTES_MAX;
         if is_too_large || self.cluster_version(partition).await? < ClusterVersion::V5 {

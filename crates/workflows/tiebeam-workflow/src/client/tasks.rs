@@ -13,9 +13,8 @@ use tokio::sync::watch;
 pub use self::claim::ClaimedTask;
 use self::claim::claim;
 use super::operate::reply_error;
-use super::{OperateError, Workflows, WorkflowsError, partition_of, unexpected};
+use super::{OperateError, Workflows, WorkflowsError, unexpected};
 use crate::command::{Command, Message, Reply, TaskReport};
-use crate::limits::PARTITIONS;
 use crate::operation::Operation;
 use crate::query::{Answer, OpenTask, Query, Status};
 use crate::task::{is_task_outcome, token_owner};
@@ -123,7 +122,7 @@ impl Workflows {
                 (partition, answer)
             }
         };
-        let mut answers: FuturesUnordered<_> = (0..PARTITIONS).map(query_one).collect();
+        let mut answers: FuturesUnordered<_> = (0..self.partition_count()).map(query_one).collect();
 
         let mut failed = 0;
         let mut error = None;
@@ -154,7 +153,7 @@ impl Workflows {
 
         // A partition without a leader may have tasks once it has one.
         match error {
-            Some(error) if failed == PARTITIONS => Err(error),
+            Some(error) if failed == self.partition_count() => Err(error),
             _ => Ok(Vec::new()),
         }
     }
@@ -180,15 +179,15 @@ impl Workflows {
         match reply {
             Reply::Sent => Ok(()),
             Reply::NoTask | Reply::Ended { .. } | Reply::Unknown => Err(no_task()),
-            other => Err(reply_error(id, "sent a task report", other)),
+            other => Err(reply_error(self, id, "sent a task report", other)),
         }
     }
 
     async fn send_report(&self, id: &str, token: &str, report: TaskReport) -> Result<Reply, WorkflowsError> {
-        let at_ms = self.timestamp_ms(partition_of(id)).await?;
+        let at_ms = self.timestamp_ms(self.partition_of(id)).await?;
         let message = Message::ReportTask { token: token.to_owned(), at_ms, report };
         let command = Command::Send { id: id.to_owned(), message_id: tiebeam_world::random(), message };
-        self.propose(partition_of(id), &command).await
+        self.propose(self.partition_of(id), &command).await
     }
 
     /// Handles a report for the instance `id`, which has ended without success.
@@ -210,6 +209,6 @@ impl Workflows {
 
     pub(super) async fn keep_report(&self, id: &str, token: &str, report: TaskReport) -> Result<Reply, WorkflowsError> {
         let keep = Operation::KeepReport { id: id.to_owned(), token: token.to_owned(), report };
-        self.operate(partition_of(id), keep).await
+        self.operate(self.partition_of(id), keep).await
     }
 }

@@ -8,7 +8,7 @@ use tiebeam_wire::ClusterVersion;
 use tiebeam_wire::checksum::crc32c;
 
 use super::{Workflows, WorkflowsError};
-use crate::limits::{DUMP_BYTES_MAX, PARTITIONS};
+use crate::limits::DUMP_BYTES_MAX;
 use crate::operation::Operation;
 use crate::partition::{
     Contents, ExportAnswer, ExportQuery, RestoreCommand, RestoreReply, RestoreStep, first_value_bytes,
@@ -86,7 +86,8 @@ impl Workflows {
     pub fn contents(&self) -> BoxFuture<'_, Result<Contents, TransferError>> {
         Box::pin(async move {
             let each =
-                try_join_all((0..PARTITIONS).map(|partition| self.count(partition, ExportQuery::Contents))).await?;
+                try_join_all((0..self.partition_count()).map(|partition| self.count(partition, ExportQuery::Contents)))
+                    .await?;
             let instances = each.iter().map(|contents| contents.instances).sum();
             let definitions = each.iter().map(|contents| contents.definitions).sum();
             let has_actors = each.iter().any(|contents| contents.has_actors);
@@ -105,16 +106,19 @@ impl Workflows {
             self.contents().await?;
             if self.cluster_version(0).await? >= ClusterVersion::V5 {
                 let set_secret = |partition| self.operate(partition, Operation::SetSeedSecret(SeedSecret::random()));
-                try_join_all((0..PARTITIONS).map(set_secret)).await?;
+                try_join_all((0..self.partition_count()).map(set_secret)).await?;
             }
 
-            try_join_all((0..PARTITIONS).map(|partition| self.export(partition, ExportQuery::Hold { token }))).await?;
+            try_join_all(
+                (0..self.partition_count()).map(|partition| self.export(partition, ExportQuery::Hold { token })),
+            )
+            .await?;
             let freeze = |partition| async move {
                 let contents = self.count(partition, ExportQuery::Freeze { token }).await?;
                 let buffer = BytesMut::new();
                 Ok(PartitionExport { partition, contents, workflows: self, token, read: 0, buffer, value_left: 0 })
             };
-            try_join_all((0..PARTITIONS).map(freeze)).await
+            try_join_all((0..self.partition_count()).map(freeze)).await
         })
     }
 
@@ -141,7 +145,9 @@ impl Workflows {
         Box::pin(async move {
             let releases = self.cluster_version(0).await? >= ClusterVersion::V5;
             let step = if releases { RestoreStep::ReleaseAndStart } else { RestoreStep::Start };
-            try_join_all((0..PARTITIONS).map(|partition| self.restore(partition, id, step.clone()))).await.map(drop)
+            try_join_all((0..self.partition_count()).map(|partition| self.restore(partition, id, step.clone())))
+                .await
+                .map(drop)
         })
     }
 

@@ -54,11 +54,13 @@ impl<R: Replica> StartServer<R> {
         }
 
         let server = self.clone();
-        Ok(Box::pin(async move {
+        let answer = async move {
             // After an error the client repeats its request, and knows that the instance may exist.
             let response = server.answer(&command).await.map_err(|failure| error_chain(&failure))?;
             Ok(response.encode())
-        }))
+        };
+        // A start parses its input, which may be large.
+        Ok(Box::pin(tiebeam_world::shards::on_workers("workflow.start", Box::pin(answer))))
     }
 
     /// Fails only if the instance may have been started.

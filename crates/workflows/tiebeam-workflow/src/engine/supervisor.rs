@@ -308,12 +308,13 @@ impl<R: Replica> InstanceSupervisor<R> {
         let replica = self.shared.replica.clone();
         let proposer = self.proposer.clone();
         let workflows = self.shared.registry.workflows().cloned();
+        let partitions = workflows.as_ref().map_or(crate::limits::PARTITIONS, crate::Workflows::partition_count);
         ctx.spawn_task(async move {
             let Some(rules) = retention.rules().await.filter(|rules| !rules.keeps_everything()) else { return };
             let mut needed = BTreeSet::new();
             while let Some(now_ms) = clock.verified_now_ms() {
                 let limit = needed.len() + BATCH_COMMANDS_MAX;
-                let mut ids = replica.read(|partition| partition.expired(&rules, now_ms, limit));
+                let mut ids = replica.read(|partition| partition.expired(&rules, partitions, now_ms, limit));
                 ids.retain(|id| !needed.contains(id));
                 ids.truncate(BATCH_COMMANDS_MAX);
                 if ids.is_empty() {

@@ -208,7 +208,7 @@ impl Export {
         if at == *encoded_at + encoded.len() as u64 {
             let next = match (copy.instances.is_stored(), at) {
                 (true, _) => dump.next(copy, READ_BYTES),
-                (false, 0) => snapshot::write(copy),
+                (false, 0) => tiebeam_world::shards::may_block(|| snapshot::write(copy)),
                 (false, _) => Vec::new(),
             };
             *encoded = next.into();

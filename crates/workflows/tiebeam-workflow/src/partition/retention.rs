@@ -11,7 +11,8 @@ impl Partition {
     }
 
     /// Returns at most `limit` finished instances that the rules don't keep, the oldest of each definition first.
-    pub(crate) fn expired(&self, rules: &RetentionRules, now_ms: i64, limit: usize) -> Vec<String> {
+    /// The cluster has so many `partitions`.
+    pub(crate) fn expired(&self, rules: &RetentionRules, partitions: u32, now_ms: i64, limit: usize) -> Vec<String> {
         let indexes = &self.instances.indexes;
         let store = &self.instances.store;
         let expired = indexes.removable.iter().flat_map(|(definition, removable)| {
@@ -19,7 +20,7 @@ impl Partition {
             let newer = (0..removable.count).rev();
             let each = indexes.removable(store, definition).zip(newer);
             each.take_while(move |((_, finished_ms, _), newer)| {
-                rule.is_expired(now_ms.saturating_sub(*finished_ms), *newer)
+                rule.is_expired(now_ms.saturating_sub(*finished_ms), *newer, partitions)
             })
         });
         expired.map(|((.., id), _)| id).take(limit).collect()

@@ -18,6 +18,10 @@ use crate::search::{IndexAnswer, IndexQuery};
 use crate::start_request::{self, StartRequest, StartResponse};
 
 impl StateMachine for Partition {
+    fn is_brief(&self) -> bool {
+        true
+    }
+
     fn apply(&mut self, index: u64, command: &Bytes) -> Bytes {
         self.try_apply(index, command).unwrap_or_else(|unknown| undecodable(unknown.0))
     }

@@ -13,9 +13,7 @@ use tiebeam_world::error_chain;
 use super::handle::{ResultError, WorkflowHandle};
 use super::json;
 use super::names::{Signal, Workflow};
-use crate::client::{
-    NewInstance, StartDeployedError, StartError, StartSignal, Started, WorkflowKind, Workflows, partition_of,
-};
+use crate::client::{NewInstance, StartDeployedError, StartError, StartSignal, Started, WorkflowKind, Workflows};
 
 impl Workflows {
     /// Starts an instance and waits until that is durable. There are two forms:
@@ -103,7 +101,7 @@ impl Workflows {
     }
 
     async fn start_one(&self, new: NewInstance) -> Result<Started, StartError> {
-        let results = self.start_in_partition(partition_of(&new.id), vec![(0, new)], i64::MIN).await;
+        let results = self.start_in_partition(self.partition_of(&new.id), vec![(0, new)], i64::MIN).await;
         let (_, result) = results.into_iter().next().expect("one result for each");
         result
     }

@@ -16,7 +16,7 @@ use futures::{FutureExt, StreamExt, stream};
 use serde::de::DeserializeOwned;
 use tiebeam_admin::Problem;
 use tiebeam_api::{RecoveryRequest, RecoveryView};
-use tiebeam_cluster::RequestError;
+use tiebeam_cluster::{RequestError, workflow_partitions};
 use tiebeam_kv::message::{Command, encode};
 use tiebeam_kv::{BeginEpoch, EpochCause};
 use tiebeam_log::{ForceVoter, ReplicaLogState};
@@ -197,7 +197,7 @@ impl Coordinator<'_> {
 
         let source = plan::replicas(&reports, GroupId::META).first().ok_or(Refusal::NoMeta)?.0;
         let inventory = self.send(source, &Request::Inventory).await?;
-        let plan = Plan::new(&self.request, &inventory, reports)?;
+        let plan = Plan::new(&self.request, &inventory, workflow_partitions(&self.context.cluster), reports)?;
         match plan.undecided() {
             Some((group, core)) => {
                 Err(StepError::NotYet(format!("core {} doesn't know the voters of {} yet", core.0, group.name)))
@@ -272,7 +272,7 @@ impl Coordinator<'_> {
 
 #[cfg(feature = "durable")]
 fn has_workflows(group: GroupId) -> bool {
-    (0..tiebeam_layout::WORKFLOW_PARTITIONS).any(|partition| tiebeam_layout::workflow_group(partition) == group)
+    (0..tiebeam_net::PartitionCount::MAX.get()).any(|partition| tiebeam_layout::workflow_group(partition) == group)
 }
 
 fn failed(core: NodeId, error: &RequestError) -> StepError {

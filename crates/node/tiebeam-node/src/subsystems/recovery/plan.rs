@@ -8,8 +8,6 @@ use tiebeam_api::{RecoveredGroup, RecoveryRequest, RecoveryView};
 use tiebeam_layout::workflow_group;
 use tiebeam_log::{LogPosition, ReplicaLog, ReplicaLogState};
 use tiebeam_wire::{GroupId, NodeId};
-#[cfg(feature = "durable")]
-use tiebeam_workflow::limits::PARTITIONS;
 
 use super::message::{Inventory, Report};
 
@@ -103,7 +101,12 @@ pub(super) fn replicas(reports: &Reports, group: GroupId) -> Vec<(NodeId, Replic
 
 impl Plan {
     /// Makes the plan for `request`, if the cores that it names are exactly those that are lost.
-    pub(super) fn new(request: &RecoveryRequest, inventory: &Inventory, reports: Reports) -> Result<Self, Refusal> {
+    pub(super) fn new(
+        request: &RecoveryRequest,
+        inventory: &Inventory,
+        partitions: u32,
+        reports: Reports,
+    ) -> Result<Self, Refusal> {
         let mut lost: BTreeSet<NodeId> = request.lost.iter().copied().map(NodeId).collect();
         if let Some(core) =
             lost.iter().find(|core| !inventory.cores.contains(core) && !inventory.removed.contains(core))
@@ -115,7 +118,7 @@ impl Plan {
         }
 
         // The lost cores that are up have no entries, so they have no influence on this.
-        let groups = stalled_groups(inventory, &reports);
+        let groups = stalled_groups(inventory, partitions, &reports);
         let voters: BTreeSet<NodeId> = groups.iter().flat_map(StalledGroup::voters).collect();
         let is_lost =
             |core: &&NodeId| reports.get(core).is_none_or(|report| !report.has_data() && voters.contains(core));
@@ -193,10 +196,12 @@ impl Plan {
     }
 }
 
-fn stalled_groups(inventory: &Inventory, reports: &Reports) -> Vec<StalledGroup> {
+/// `partitions` is the number of those of workflows.
+#[cfg_attr(not(feature = "durable"), expect(unused_variables, reason = "such a cluster has no workflows"))]
+fn stalled_groups(inventory: &Inventory, partitions: u32, reports: &Reports) -> Vec<StalledGroup> {
     let mut all = vec![(GroupId::META, "meta".to_owned(), None)];
     #[cfg(feature = "durable")]
-    all.extend((0..PARTITIONS).map(|number| (workflow_group(number), format!("workflow/{number}"), None)));
+    all.extend((0..partitions).map(|number| (workflow_group(number), format!("workflow/{number}"), None)));
     for (topic, groups) in &inventory.topics {
         all.extend(
             groups.iter().enumerate().map(|(number, id)| (*id, format!("{topic}/{number}"), Some(topic.clone()))),
@@ -209,6 +214,8 @@ fn stalled_groups(inventory: &Inventory, reports: &Reports) -> Vec<StalledGroup>
 
 #[cfg(test)]
 mod tests {
+    use tiebeam_workflow::limits::PARTITIONS;
+
     use super::*;
 
     const ORDERS: GroupId = GroupId(1_000);
@@ -238,7 +245,12 @@ mod tests {
         let mut request = RecoveryRequest::default();
         request.lost = lost.to_vec();
         request.confirm = !lost.is_empty();
-        Plan::new(&request, &inventory, reports.into_iter().map(|(core, report)| (NodeId(core), report)).collect())
+        Plan::new(
+            &request,
+            &inventory,
+            PARTITIONS,
+            reports.into_iter().map(|(core, report)| (NodeId(core), report)).collect(),
+        )
     }
 
     /// Returns the reports of cores 3, 4 and 5, of which the first ones have these replicas of the partition.

@@ -10,7 +10,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use tiebeam_cluster::Cluster;
 use tiebeam_kv::Kv;
-use tiebeam_layout::{WORKFLOW_PARTITIONS, workflow_group};
+use tiebeam_layout::workflow_group;
 use tiebeam_log::{Client, ReplicaLog, ReplicaLogState, Route};
 use tiebeam_net::Tier;
 use tiebeam_wire::{GroupId, NodeId, Role};
@@ -73,13 +73,18 @@ async fn check(cluster: &Cluster) -> Result<(), Obstacle> {
     let answers = join_all(cores.iter().map(|core| message::send::<Report>(cluster, *core, &Request::Report))).await;
     let reports = cores.into_iter().zip(answers).filter_map(|(core, answer)| Some((core, answer.ok()?))).collect();
 
-    check_all(cluster.node(), &inventory, &reports)
+    check_all(cluster.node(), &inventory, tiebeam_cluster::workflow_partitions(cluster), &reports)
 }
 
-fn check_all(damaged: NodeId, inventory: &Inventory, reports: &BTreeMap<NodeId, Report>) -> Result<(), Obstacle> {
+fn check_all(
+    damaged: NodeId,
+    inventory: &Inventory,
+    partitions: u32,
+    reports: &BTreeMap<NodeId, Report>,
+) -> Result<(), Obstacle> {
     let have_all_answered = inventory.cores.iter().all(|core| *core == damaged || reports.contains_key(core));
 
-    for (group, name) in groups(inventory) {
+    for (group, name) in groups(inventory, partitions) {
         if have_all_answered && reports.values().all(|report| report.log(group).is_none()) {
             return Err(Obstacle::OnlyReplica(name));
         }
@@ -90,14 +95,14 @@ fn check_all(damaged: NodeId, inventory: &Inventory, reports: &BTreeMap<NodeId, 
     Ok(())
 }
 
-/// Returns all groups of the cluster, each with the name of what it stores.
-fn groups(inventory: &Inventory) -> Vec<(GroupId, String)> {
+/// Returns all groups of the cluster, each with the name of what it stores. Workflows have so many `partitions`.
+fn groups(inventory: &Inventory, partitions: u32) -> Vec<(GroupId, String)> {
     let mut groups = vec![(GroupId::META, "the key store".to_owned())];
     if TIER == Tier::Cluster {
         return groups;
     }
 
-    for partition in 0..WORKFLOW_PARTITIONS {
+    for partition in 0..partitions {
         groups.push((workflow_group(partition), "a partition of the workflows".to_owned()));
     }
     for (topic, partitions) in &inventory.topics {
@@ -126,6 +131,8 @@ fn is_whole_without(damaged: NodeId, group: GroupId, reports: &BTreeMap<NodeId, 
 
 #[cfg(test)]
 mod tests {
+    use tiebeam_layout::WORKFLOW_PARTITIONS;
+
     use tiebeam_log::LogPosition;
 
     use super::*;
@@ -178,7 +185,7 @@ mod tests {
         let inventory = Inventory { cores: [1, 2, 3].map(NodeId).into(), ..Inventory::default() };
         let check = |answered: &[u64]| {
             let reports = answered.iter().map(|core| (NodeId(*core), Report::default())).collect();
-            check_all(NodeId(1), &inventory, &reports)
+            check_all(NodeId(1), &inventory, WORKFLOW_PARTITIONS, &reports)
         };
         assert_eq!(check(&[2]), Err(Obstacle::TooFewReplicas("the key store".to_owned())));
         assert_eq!(check(&[2, 3]), Err(Obstacle::OnlyReplica("the key store".to_owned())));

@@ -10,7 +10,7 @@ use tokio::sync::{oneshot, watch};
 
 use super::TakenTask;
 use crate::client::operate::reply_error;
-use crate::client::{OperateError, Workflows, partition_of};
+use crate::client::{OperateError, Workflows};
 use crate::command::{Command, Message, Reply, TaskReport};
 use crate::query::OpenTask;
 use crate::task::TASK_NOT_SENT;
@@ -134,10 +134,10 @@ impl Claim {
 
     /// Returns whether the instance has accepted the message of `command`.
     async fn propose(&self, command: &Command) -> Result<bool, OperateError> {
-        match self.workflows.propose(partition_of(&self.id), command).await? {
+        match self.workflows.propose(self.workflows.partition_of(&self.id), command).await? {
             Reply::Sent => Ok(true),
             Reply::NoTask | Reply::Ended { .. } | Reply::Unknown => Ok(false),
-            other => Err(reply_error(&self.id, "worked on", other)),
+            other => Err(reply_error(&self.workflows, &self.id, "worked on", other)),
         }
     }
 }

@@ -476,17 +476,17 @@ fn finished_instances_expire_by_age_and_count_except_dead_letters() {
     let count = |max_count| Retention { max_count: Some(max_count), ..Retention::default() };
     // Each of 16 partitions keeps its part of the number.
     let rules = RetentionRules { definitions: [("a".to_owned(), count(32))].into(), others: Retention::default() };
-    let expired = partition.expired(&rules, 100, 1_000);
+    let expired = partition.expired(&rules, 16, 100, 1_000);
     assert_eq!((expired.len(), &*expired[0], &*expired[25]), (26, "i01", "i27"));
     let old = Retention { max_age: Some(std::time::Duration::from_millis(60)), max_count: None };
     let rules = RetentionRules { others: old, ..RetentionRules::default() };
-    let expired = partition.expired(&rules, 100, 1_000);
+    let expired = partition.expired(&rules, 16, 100, 1_000);
     assert_eq!((expired.len(), &*expired[0], &*expired[37]), (38, "i01", "i39"));
     assert_eq!(partition.execute(Command::Forget { ids: expired.clone() }), Reply::Forgotten { count: 38 });
     assert_eq!(partition.execute(Command::Forget { ids: expired }), Reply::Forgotten { count: 0 });
     partition.check();
     assert_eq!((partition.status("i01"), partition.status("i00")), (None, Some(Status::Failed)));
-    assert!(partition.expired(&rules, 100, 1_000).is_empty());
+    assert!(partition.expired(&rules, 16, 100, 1_000).is_empty());
 }
 
 #[test]

@@ -181,7 +181,7 @@ fn histories_large_results_and_their_definitions_stay_until_retention_removes_th
     assert!(partition.head().len() < 4_096, "{} bytes stay in memory", partition.head().len());
 
     let rules = RetentionRules { others: Retention { max_count: Some(0), max_age: None }, ..RetentionRules::default() };
-    let ids = [partition.expired(&rules, 9, 1_000), vec!["order".to_owned()]].concat();
+    let ids = [partition.expired(&rules, 16, 9, 1_000), vec!["order".to_owned()]].concat();
     assert_eq!(partition.execute(Command::Forget { ids }), Reply::Forgotten { count: 64 });
     assert_eq!(partition.execute(Command::Retry { id: "order".to_owned(), at_ms: 9 }), Reply::Resumed);
     let order = partition.load("order").unwrap();

@@ -1,0 +1,80 @@
+//! Clusters with more than 16 partitions of workflows, and with several logs.
+
+use std::path::Path;
+
+use tiebeam_api::BackupJobView;
+use tiebeam_node::wire::Role;
+use tiebeam_node::{Client, Cookie, Credentials};
+use tiebeam_testkit::{COOKIE, NodeFile, Process, Site};
+
+const WAITS: &str = "StartAt: A\nStates:\n  A: {Type: Task, Resource: 'signal:go', TimeoutSeconds: 3600, End: true}\n";
+
+/// A cluster of one core.
+struct Core {
+    file: NodeFile,
+    _process: Process,
+    site: Site,
+}
+
+impl Core {
+    fn start(partitions: u32, repository: &Path) -> Self {
+        let site = Site::new();
+        let file = site.node(1, Role::Core);
+        let text = file.text().replace("[cluster]\n", &format!("[cluster]\nworkflow_partitions = {partitions}\n"));
+        let process = site.start(&format!("{text}\n[storage]\nlogs = 3\n[backup]\nlocation = {repository:?}\n"));
+        file.until_printed(&["node", "health"], "is ready");
+        Self { file, _process: process, site }
+    }
+
+    /// Starts an instance that lies beyond the first 16 of 32 partitions, and returns its id.
+    fn start_workflow(&self) -> String {
+        let definition = self.site.path("waits.asl.yaml");
+        std::fs::write(&definition, WAITS).unwrap();
+        self.file.run_ok(&["workflow", "deploy", definition.to_str().unwrap()]);
+
+        let is_beyond = |id: &String| tiebeam_node::wire::checksum::crc32c(id.as_bytes()) % 32 >= 16;
+        let id = (0..).map(|number| format!("order-{number}")).find(is_beyond).unwrap();
+        self.file.run_ok(&["workflow", "start", "waits", "--id", &id]);
+        id
+    }
+}
+
+#[test]
+fn backup_is_restored_only_with_its_number_of_partitions() {
+    let repository = tempfile::tempdir().unwrap();
+    let old = Core::start(32, repository.path());
+    let id = old.start_workflow();
+    let job: BackupJobView = serde_json::from_str(&old.file.run_ok(&["backup", "create", "--output", "json"])).unwrap();
+    assert!(old.file.dir.join("wal/log-2").is_dir());
+    drop(old);
+
+    let other = Core::start(16, repository.path());
+    let (code, printed) = other.file.tiebeam(&["backup", "restore", &job.backup]);
+    assert!(code == 1 && printed.contains("with cluster.workflow_partitions = 32"), "{printed}");
+    drop(other);
+
+    let same = Core::start(32, repository.path());
+    same.file.run_ok(&["backup", "restore", &job.backup]);
+    same.file.until_printed(&["workflow", "show", &id], "running");
+}
+
+#[test]
+fn program_outside_the_cluster_learns_the_number_or_is_refused() {
+    let repository = tempfile::tempdir().unwrap();
+    let core = Core::start(32, repository.path());
+    let id = core.start_workflow();
+
+    core.site.issue_admin("ada");
+    let credentials =
+        Credentials::load(&core.file.ca, &core.site.path("ca/ada.pem"), &core.site.path("ca/ada.key")).unwrap();
+    let cookie = Cookie::new(COOKIE).unwrap();
+    tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(async {
+        let connected = Client::connect(credentials.clone(), cookie.clone(), vec![core.file.quic]).await.unwrap();
+        assert!(connected.workflows().status(&id).await.unwrap().is_some());
+
+        let unaware = Client::new(credentials, cookie, vec![core.file.quic]).unwrap();
+        unaware.kv().put("keys", "work").await.unwrap();
+        let refused = tiebeam_world::error_chain(&unaware.workflows().status(&id).await.unwrap_err());
+        assert!(refused.contains("has 32 partitions of workflows, not 16; hint: make the client with"), "{refused}");
+    });
+}
