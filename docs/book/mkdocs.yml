@@ -183,3 +183,4 @@ nav:
           - adr/0056-items-keep-their-identity.md
           - adr/0057-the-node-runs-the-engines-for-other-languages.md
           - adr/0058-cores-check-each-request-of-a-confined-edge.md
+          - adr/0059-groups-and-connections-stay-on-one-thread.md
