@@ -40,6 +40,7 @@ SCENARIOS = {
     "durable": Scenario(ours.durable, {}, ["wrk", ours.MODULE]),
     "services": Scenario(ours.services, {"nginx": peers.nginx_services}, ["wrk", "/usr/sbin/nginx"]),
     "workflows": Scenario(ours.workflows, {"postgres": peers.postgres_workflows}, ["wrk", "/usr/sbin/nginx", "pgbench"]),
+    "workers": Scenario(ours.workers, {}, ["wrk", "/usr/sbin/nginx"]),
     # These come last, because a disk may stall for seconds after so many writes.
     "records": Scenario(ours.records, {}, ["wrk"]),
     "kafka": Scenario(ours.kafka, {"disk": peers.disk_writes}, [ours.KAFKA_PYTHON]),

@@ -1,10 +1,13 @@
 """Starts cores with the command, and measures them. Each scenario has a new cluster."""
 
 import contextlib
+import dataclasses
 import json
+import os
 import subprocess
 import time
 from collections.abc import Iterator
+from unittest import mock
 
 from peers import NGINX, SERVICE_CALL, nginx
 from usage import own_memory_mb, usage_of
@@ -20,6 +23,7 @@ from harness.waiting import until
 MODULE = ROOT / "target/modules/first.wasm"
 KAFKA_PYTHON = ROOT / "target/tools/kafka-clients/bin/python"
 RECORDS = "/api/topics/bench/records"
+WORKER_COUNTS = [1, 2, 8, 32]
 
 
 @contextlib.contextmanager
@@ -99,7 +103,9 @@ def durable(program: str, seconds: int) -> Iterator[Figure]:
         yield from load.measure("durable_call", cores.address(1), pids(cores), seconds)
 
 
-def services(program: str, seconds: int) -> Iterator[Figure]:
+@contextlib.contextmanager
+def service(program: str) -> Iterator[tuple[CoreNodes, str, str]]:
+    """Starts two cores and an instance. Yields the addresses of the ingress on the instance's node and on the other."""
     local = free_address()
     remote = free_address()
     host = f'[services]\nlisten = "{local}"\non_core = true\nallow_programs = ["{NGINX}"]\n'
@@ -107,8 +113,31 @@ def services(program: str, seconds: int) -> Iterator[Figure]:
         instance = {"command": [NGINX, str(cores.folder)], "protocol": "http"}
         deploy(cores, {"name": "hello", "program": instance, "expose": {"paths": ["/hello"], "public": True}})
         until("the service answers", lambda: all(Endpoint(address).send("GET", "/hello")[0] == 200 for address in (local, remote)))
+        yield cores, local, remote
+
+
+def services(program: str, seconds: int) -> Iterator[Figure]:
+    with service(program) as (cores, local, remote):
         yield from SERVICE_CALL.measure("service_local", local, pids(cores), seconds)
         yield from SERVICE_CALL.measure("service_remote", remote, pids(cores), seconds)
+
+
+def workers(program: str, seconds: int) -> Iterator[Figure]:
+    """Shows whether further threads make an operation dearer. With one caller, no batch hides their wake-ups."""
+    key = Load("PUT", "/api/kv/$KEY", VALUE, expected="revision", callers=1)
+    record = Load("POST", RECORDS, batch(1), expected="offset", callers=1)
+    request = dataclasses.replace(SERVICE_CALL, callers=1)
+
+    for count in WORKER_COUNTS:
+        with mock.patch.dict(os.environ, TOKIO_WORKER_THREADS=str(count)):
+            with three_cores(program) as cores:
+                partition_leader = create_topic(cores)
+                leader = next(group["leader"] for group in cores.replicas()[1] if group["name"] == "meta")
+                yield from key.measure(f"key_with_{count}", cores.address(leader), pids(cores), seconds)
+                yield from record.measure(f"record_with_{count}", partition_leader, pids(cores), seconds)
+
+            with service(program) as (cores, local, _):
+                yield from request.measure(f"request_with_{count}", local, pids(cores), seconds)
 
 
 def workflows(program: str, seconds: int) -> Iterator[Figure]:

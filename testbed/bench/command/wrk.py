@@ -49,6 +49,7 @@ class Load:
         yield Figure(f"{row}_p50", "ms", run.p50_us / 1000)
         yield Figure(f"{row}_p99", "ms", run.p99_us / 1000)
         yield Figure(f"{row}_cpu", "us/op", sum(usage.processor_s for usage in used) * 1e6 / run.operations)
+        yield Figure(f"{row}_wake_ups", "per op", sum(usage.wake_ups_by_thread.total() for usage in used) / run.operations)
         yield Figure(f"{row}_busiest_thread", "%", max(used, key=lambda usage: usage.processor_s).busiest_thread_percent())
 
     def run(self, address: str, seconds: int) -> Run:
