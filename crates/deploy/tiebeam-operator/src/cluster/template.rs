@@ -51,7 +51,9 @@ impl ClusterTemplate {
 
     /// Returns why no node can run with it.
     pub(super) fn problem(&self) -> Option<String> {
-        check_settings(&self.settings).or_else(|| check_options(&self.cores))
+        check_settings(&self.settings)
+            .or_else(|| check_settings_of_edges(&self.settings))
+            .or_else(|| check_options(&self.cores))
     }
 }
 
@@ -62,7 +64,7 @@ impl PoolTemplate {
 
     /// Returns why no node can run with it.
     pub(super) fn problem(&self) -> Option<String> {
-        check_options(&self.edges)
+        check_options(&self.edges).or_else(|| check_settings_of_edges(&self.edges.settings))
     }
 }
 
@@ -83,6 +85,20 @@ fn check_options(options: &NodeOptions) -> Option<String> {
             has_image.then(|| "podTemplate has an image for the container node; hint: use spec.image".to_owned())
         })
         .or_else(|| check_settings(&options.settings))
+        .or_else(|| check_settings_of_some_nodes(&options.settings))
+}
+
+/// Nodes with different numbers of partitions refuse each other.
+fn check_settings_of_some_nodes(settings: &Settings) -> Option<String> {
+    settings.get("cluster")?.get("workflow_partitions")?;
+    let hint = "move it to spec.settings of the TiebeamCluster";
+    Some(format!("settings have cluster.workflow_partitions, which all nodes must share; hint: {hint}"))
+}
+
+/// An edge refuses to start with several logs.
+fn check_settings_of_edges(settings: &Settings) -> Option<String> {
+    settings.get("storage")?.get("logs")?;
+    Some("settings have storage.logs, which is for cores alone; hint: move it to spec.cores.settings".to_owned())
 }
 
 fn check_settings(settings: &Settings) -> Option<String> {
@@ -116,5 +132,26 @@ mod tests {
             problem(json!({ "podTemplate": { "metadata": { "labels": { "tiebeam.dev/node": "" } } } }))
                 .contains("label")
         );
+    }
+
+    #[test]
+    fn settings_are_refused_where_they_would_reach_the_wrong_nodes() {
+        let of_cluster = |settings, cores| {
+            let template =
+                json!({ "image": "v1", "settings": settings, "cores": { "settings": cores }, "has_kafka": false });
+            serde_json::from_value::<ClusterTemplate>(template).unwrap().problem().unwrap_or_default()
+        };
+        let of_pool = |settings| {
+            let template = json!({ "edges": { "settings": settings } });
+            serde_json::from_value::<PoolTemplate>(template).unwrap().problem().unwrap_or_default()
+        };
+        let partitions = || json!({ "cluster": { "workflow_partitions": 64 } });
+        let logs = || json!({ "storage": { "logs": 4 } });
+
+        assert_eq!(of_cluster(partitions(), logs()), "");
+        assert!(of_cluster(json!({}), partitions()).contains("all nodes must share"));
+        assert!(of_pool(partitions()).contains("all nodes must share"));
+        assert!(of_cluster(logs(), json!({})).contains("for cores alone"));
+        assert!(of_pool(logs()).contains("for cores alone"));
     }
 }
