@@ -112,10 +112,7 @@ async fn withhold_certificates(guard: &Guard, from: &PeerIdentity, answer: &mut 
     }
 
     let records = guard.context.kv.list(keys::DEPLOYMENTS).await?;
-    // An unreadable record may be the one that keeps a host from this edge.
-    let decoded =
-        records.iter().map(|record| serde_json::from_slice(&record.value).map_err(|_| GuardError::Undecodable));
-    let deployments: Vec<_> = decoded.collect::<Result<_, _>>()?;
+    let deployments = decode_all(records.iter().map(|record| &*record.value))?;
     let own = Deployment::hosts_for_confined(&deployments, &from.name);
 
     for (host, certificate) in certificates.into_iter().filter(|(host, _)| !own.contains(*host)) {
@@ -123,6 +120,11 @@ async fn withhold_certificates(guard: &Guard, from: &PeerIdentity, answer: &mut 
         certificate.clear();
     }
     Ok(())
+}
+
+/// Skips no record, since an unreadable one may be the one that keeps a host from an edge.
+fn decode_all<'a>(records: impl Iterator<Item = &'a [u8]>) -> Result<Vec<Deployment>, GuardError> {
+    records.map(|record| serde_json::from_slice(record).map_err(|_| GuardError::Undecodable)).collect()
 }
 
 /// Returns the values in an answer whose keys begin with `prefix`, each with the rest of its key.
@@ -137,5 +139,16 @@ fn values_below<'a>(answer: &'a mut QueryReply, prefix: &str) -> Vec<(&'a str, &
             changes.filter_map(|change| below(&change.key, change.value.as_mut())).collect()
         }
         QueryReply::Compacted { .. } | QueryReply::LeaseKept(_) => Vec::new(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn unreadable_record_fails_the_read_of_certificates() {
+        assert!(matches!(decode_all([&b"{"[..]].into_iter()), Err(GuardError::Undecodable)));
+        assert!(decode_all(std::iter::empty()).unwrap().is_empty());
     }
 }

@@ -112,6 +112,7 @@ fn command_has_the_environment_of_its_deployment_and_gives_its_output_and_status
     cluster.expect(&["deploy", "run", "shop", "--timeout", "2d", "--", "ls"], 1, "is not between 1s and 24h");
     cluster.expect(&["deploy", "run", "other", "--", "ls"], 1, "there is no deployment \"other\"");
     cluster.expect(&["deploy", "cancel", "shop", "other"], 1, "shop has no run \"other\"");
+    cluster.expect(&["deploy", "logs", "shop", "--run", "other"], 1, "shop has no run \"other\"");
     assert_eq!(cluster.journal(), ["serve 1"]);
 }
 
