@@ -13,7 +13,7 @@ pub struct Counter {
     pub crashes: bool,
     /// Whether it says that no arguments fit it.
     pub refuses_args: bool,
-    /// The pages of memory, of 64 KiB each, that it takes when it exports its state.
+    /// The pages of memory, of 64 KiB each, that it takes when it exports its state, and for each durable job.
     pub export_pages: u32,
     /// What it writes for each job of the durable kind `account`, and whether it then traps.
     pub durable: Option<(Vec<u8>, bool)>,

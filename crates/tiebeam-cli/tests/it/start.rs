@@ -277,3 +277,16 @@ fn data_without_its_configuration_is_not_given_to_a_new_node() {
     let (status, error) = host.refusal(&["--new", "skies"], "");
     assert!(status == 1 && error.contains("has the data of a node"), "{error}");
 }
+
+#[test]
+fn number_of_partitions_reaches_a_joining_node_and_can_not_change() {
+    let [first, edge] = [(); 2].map(|()| Host::new());
+    let first_node = first.start(&["--new", "skies", "--workflow-partitions", "32"], "");
+    let token = first.token(&["--role", "edge"]);
+    drop(edge.start(&["--join", &first.ip.to_string()], &token));
+    assert_eq!(edge.config().cluster.workflow_partitions, 32);
+
+    drop(first_node);
+    let (status, error) = first.refusal(&["--new", "skies", "--workflow-partitions", "64"], "");
+    assert!(status == 1 && error.contains("cluster.workflow_partitions"), "{error}");
+}

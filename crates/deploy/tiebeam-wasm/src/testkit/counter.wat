@@ -100,6 +100,7 @@
         (then (call $write (i32.const 32) (i32.const 8)) (return (i32.const 1))))
       (call $add (i32.load (i32.const 4096)))
       (br $other))
+      (drop (memory.grow (i32.const @EXPORT_PAGES@)))
       (call $write (i32.const 1024) (i32.const @OUTCOME_LENGTH@))
       (if (i32.const @JOB_TRAPS@) (then (unreachable))))
     (i32.const 0)))

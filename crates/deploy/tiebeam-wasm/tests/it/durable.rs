@@ -84,3 +84,18 @@ async fn jobs_share_one_instance_unless_it_has_trapped_or_memory_is_scarce() {
     assert_eq!(memory_between_jobs(true, "64MiB").await, [0; 3]);
     assert_eq!(memory_between_jobs(false, &format!("{}KiB", 2 * kept[0] / 1024)).await, [0; 3]);
 }
+
+#[tokio::test]
+async fn job_does_not_fail_for_the_memory_that_earlier_ones_have_left() {
+    let site = Site::new(json!({ "allow": { "durable": ["account"] }, "memory": "4MiB" }));
+    let output = codec::encode(1, &sends_to("account"));
+    let leaking = Counter { durable: Some((output, false)), export_pages: 40, ..Counter::default() };
+    let release = site.release(leaking).await;
+
+    // A batch ends early if it takes long.
+    for _ in 0..10 {
+        let outcomes = release.run_jobs(vec![job(); 4]).await;
+        assert!(!outcomes.is_empty() && outcomes.iter().all(|outcome| *outcome == sends_to("account")), "{outcomes:?}");
+    }
+    assert_eq!(release.crashes().0, 0);
+}
