@@ -49,7 +49,7 @@ workflow-cases: ## run the recorded executions of AWS Step Functions in the fold
 JOBS ?= 3
 INTEGRATIONS := kubernetes-integration map-integration backup-integration alerts-integration mirror-integration docker-integration \
 	kafka-integration services-integration hosting-integration site-integration rabbitmq-integration graph-integration small-programs package-integration \
-	models-integration map-scale new-test python-first-minute schemas-integration actionlint
+	models-integration map-scale new-test python-first-minute schemas-integration upgrade-integration actionlint
 TIMED_INTEGRATIONS := bench-models modules-integration rabbitmq-scale
 # Runs the tests of one package. With -p, cargo would compile their dependencies again, with fewer features.
 test-package = cargo nextest run --locked --tests --features $(FEATURES) -E 'package($(1))'
@@ -74,6 +74,9 @@ backup-integration: dist test-tools $(PREVIOUS) ## back up under load to a real 
 	testbed/suites/backup/backup-test.py --bin $(PROGRAM) --gb 0.1 --workflows 1000 --cores 1 3
 	target/tools/kafka-clients/bin/python testbed/suites/backup/https-backup-test.py --bin $(PROGRAM) --previous $(PREVIOUS) \
 		--image "tiebeam:$$($(PROGRAM) --version | awk 'NR == 1 { print $$2 }')"
+
+upgrade-integration: program $(PREVIOUS) ## upgrade three cores from the previous release under load, and take one back on the way
+	testbed/suites/release/upgrade-test.py --bin $(PROGRAM) --previous $(PREVIOUS) $(ARGS)
 
 docker-integration: test-tools ## supervise containers on the real Docker Engine: kills, lack of memory, crash loops, adoption, outages
 	testbed/suites/services/test-image.sh tiebeam-test-$$$$ $(call test-package,tiebeam-docker)
