@@ -118,7 +118,7 @@ if [ "${1:-}" = python ]; then
     exit 0
 fi
 
-command -v cargo >/dev/null || { say "cargo is missing: install Rust 1.95 or newer" >&2; exit 1; }
+command -v cargo >/dev/null || { say "cargo is missing: install Rust 1.100 or newer" >&2; exit 1; }
 command -v cc >/dev/null || { say "no C compiler: install gcc, ring and zstd are built with it" >&2; exit 1; }
 
 ensure_python || say "Python 3 with its module venv is missing: the tests of ports and of deployed programs need python3"

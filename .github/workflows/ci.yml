@@ -32,7 +32,7 @@ jobs:
           - { name: advisories, run: make advisories }
     steps:
       - uses: actions/checkout@v5
-      - run: rustup default 1.95.0 && rustup component add clippy rustfmt
+      - run: rustup default 1.100.1 && rustup component add clippy rustfmt
       # The build takes more room than a runner has beside its SDKs.
       - run: sudo rm -rf /usr/local/lib/android /usr/share/dotnet
       # It keeps the compiled dependencies.
@@ -69,7 +69,7 @@ jobs:
         run: |
           docker run --rm --volume "$PWD:/source" --workdir /source --volume /var/run/docker.sock:/var/run/docker.sock \
             --volume /usr/bin/docker:/usr/bin/docker:ro --volume /usr/libexec/docker:/usr/libexec/docker:ro \
-            rust:1.95.0-bookworm sh -ec 'apt-get update -qq; apt-get install -y -qq python3-venv; make dist operator-image'
+            rust:1.100.1-bookworm sh -ec 'apt-get update -qq; apt-get install -y -qq python3-venv; make dist operator-image'
           docker tag "tiebeam:${GITHUB_REF_NAME#v}" tiebeam:latest
           cp target/dist/tiebeam* .
           # The pure wheel is the same for both architectures.
@@ -101,7 +101,7 @@ jobs:
     environment: crates-io
     steps:
       - uses: actions/checkout@v5
-      - run: rustup default 1.95.0
+      - run: rustup default 1.100.1
       - run: sudo rm -rf /usr/local/lib/android /usr/share/dotnet
       - run: scripts/set-repository.sh "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY"
       - run: scripts/publish.sh

@@ -29,7 +29,7 @@ if RUSTUP_AUTO_INSTALL=0 cargo +nightly --version >/dev/null 2>&1; then
 else
     say "no nightly compiler here, so the targets run without AddressSanitizer"
 fi
-"${cargo[@]}" build --release --locked -q --target "$host" --target-dir "$out" "${targets[@]/#/--bin=}"
+"${cargo[@]}" build --ignore-rust-version --release --locked -q --target "$host" --target-dir "$out" "${targets[@]/#/--bin=}"
 
 fuzz_one() {
     local target=$1 log="$out/$1.log" seeds=()

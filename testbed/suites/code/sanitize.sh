@@ -41,14 +41,15 @@ fi
 # The suppressions name inlined functions, and races_in_raw matches file names. Both need debug information.
 export CARGO_PROFILE_DEV_DEBUG=line-tables-only
 
-# The tests take seconds, so optimising their dependencies isn't worth the time.
+# The tests take seconds, so optimising their dependencies isn't worth the time. The installed nightly compiler may be older
+# than the stable one.
 run() {
     local sanitizer=$1
     shift
     say "$sanitizer: $*"
     # A backtrace is printed by code that the sanitizers don't see into, and takes seconds.
     RUST_BACKTRACE=0 RUSTFLAGS="-Zsanitizer=$sanitizer -Cunsafe-allow-abi-mismatch=sanitizer --cfg tiebeam_no_pool" \
-        cargo +nightly test --locked -q -p tiebeam-actor "$@" --target "$host" --target-dir "$out" \
+        cargo +nightly test --ignore-rust-version --locked -q -p tiebeam-actor "$@" --target "$host" --target-dir "$out" \
         --config 'profile.dev.package."*".opt-level=0'
 }
 

@@ -246,7 +246,7 @@ impl Credits {
     #[inline]
     fn take_if_below(&self, limit: u32) -> Result<(), NoCredit> {
         let take = |waiting: u32| (waiting < limit).then(|| waiting + 1);
-        match self.waiting.fetch_update(Ordering::SeqCst, Ordering::SeqCst, take) {
+        match self.waiting.try_update(Ordering::SeqCst, Ordering::SeqCst, take) {
             Ok(_) => Ok(()),
             Err(waiting) if waiting & CLOSED != 0 => Err(NoCredit::Closed),
             Err(_) => Err(NoCredit::Full),

@@ -243,7 +243,6 @@ impl Starter {
     ///
     /// # Errors
     /// The reason why `init` failed, or that there is no such offer, or that the arguments don't fit.
-    #[must_use]
     pub fn spawn_offered(self, offer: &str, args: Value) -> BoxFuture<'static, Result<Pid, ExitReason>> {
         let from_json = self.system().offered(offer).and_then(|offered| offered.from_json.downcast().ok());
         let missing = ExitReason::Other(format!("this node offers no actor {offer:?}"));

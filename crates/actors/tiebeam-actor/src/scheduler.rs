@@ -472,7 +472,7 @@ impl Shared {
     /// workers remain.
     fn join(&self) -> bool {
         let joined = |workers: usize| (workers > 0).then_some(workers + 1);
-        self.workers.fetch_update(Ordering::AcqRel, Ordering::Acquire, joined).is_ok()
+        self.workers.try_update(Ordering::AcqRel, Ordering::Acquire, joined).is_ok()
     }
 
     /// Ends a worker. The last one drops the processes.

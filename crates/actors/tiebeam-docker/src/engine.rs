@@ -74,25 +74,6 @@ impl Engine {
             return Err(DockerError::Refused { action: "be used".to_owned(), reason });
         }
 
-        // bollard 0.21 leaves the version out of the path, which makes an engine answer in its newest format.
-        let client = client.with_request_modifier(move |mut request| {
-            let uri = request.uri();
-            if let (Some(host), Some(path)) = (uri.authority(), uri.path_and_query())
-                && !path.path().starts_with("/v1.")
-                && let Ok(versioned) = format!("unix://{host}/v{version}{path}").parse()
-            {
-                *request.uri_mut() = versioned;
-            }
-
-            // It also encodes logins with the standard alphabet of base64, and the engine drops all but URL-safe ones.
-            if let Some(login) = request.headers_mut().get_mut("x-registry-auth")
-                && let Ok(url_safe) = login.to_str().unwrap_or_default().replace('+', "-").replace('/', "_").parse()
-            {
-                *login = url_safe;
-            }
-            request
-        });
-
         tracing::debug!(%socket, %version, "connected to the engine");
         *lock(&self.client) = Some(client.clone());
         Ok(client)

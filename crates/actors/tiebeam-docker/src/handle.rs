@@ -94,7 +94,6 @@ impl ContainerHandle {
     }
 
     /// Returns the lines of output from now on. A subscriber that lags by more than 1,024 lines misses the oldest.
-    #[must_use]
     pub fn subscribe(&self) -> BoxStream<'static, LogLine> {
         self.0.logs.subscribe()
     }

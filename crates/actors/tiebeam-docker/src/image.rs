@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bollard::models::ImageInspect;
-use bollard::query_parameters::CreateImageOptions;
+use bollard::query_parameters::{CreateImageOptions, InspectImageOptions};
 use futures::TryStreamExt as _;
 use futures::future::BoxFuture;
 use tiebeam_world::timeout;
@@ -129,7 +129,8 @@ impl Image {
     pub(crate) async fn inspect(&self) -> Result<Option<ImageInspect>, DockerError> {
         ObjectKind::Image.check_name(&self.name)?;
         let client = self.engine.client().await?;
-        self.engine.find(&format!("inspect the image {}", self.name), client.inspect_image(&self.name)).await
+        let inspect = client.inspect_image(&self.name, None::<InspectImageOptions>);
+        self.engine.find(&format!("inspect the image {}", self.name), inspect).await
     }
 
     async fn registry_has(&self, digest: &str) -> Result<bool, DockerError> {

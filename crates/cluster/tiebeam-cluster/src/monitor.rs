@@ -50,7 +50,7 @@ impl MonitorSlot {
     fn take(node: &Arc<Node>) -> Result<Self, WatchError> {
         let count = &node.node_monitors;
         let reserved =
-            count.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |n| (n < NODE_MONITORS_MAX).then_some(n + 1));
+            count.try_update(Ordering::Relaxed, Ordering::Relaxed, |n| (n < NODE_MONITORS_MAX).then_some(n + 1));
         reserved.map(|_| Self(Arc::clone(node))).map_err(|_| WatchError::TooMany { limit: NODE_MONITORS_MAX })
     }
 }

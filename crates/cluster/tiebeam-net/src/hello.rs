@@ -6,7 +6,7 @@
 
 use std::net::SocketAddr;
 
-use hmac::{Hmac, Mac};
+use hmac::{Hmac, KeyInit as _, Mac};
 use serde::{Deserialize, Serialize};
 use sha2::Sha256;
 use tiebeam_wire::codec::{self, DecodeError};
@@ -54,7 +54,7 @@ pub(crate) struct Binding {
 
 impl Binding {
     fn mac(&self, cookie: &Cookie, end: ConnectionEnd) -> Hmac<Sha256> {
-        let mut mac = <Hmac<Sha256> as Mac>::new_from_slice(cookie.secret()).expect("HMAC takes keys of any length");
+        let mut mac = Hmac::<Sha256>::new_from_slice(cookie.secret()).expect("HMAC takes keys of any length");
         mac.update(LABEL);
         mac.update(&self.to_bytes(end));
         mac
@@ -152,7 +152,9 @@ impl Hello {
 
         let proven = cookies
             .into_iter()
-            .flat_map(|cookie| proofs.chunks_exact(PROOF_BYTES).map(move |proof| binding.proves(cookie, end, proof)))
+            .flat_map(|cookie| {
+                proofs.as_chunks::<PROOF_BYTES>().0.iter().map(move |proof| binding.proves(cookie, end, proof))
+            })
             .fold(false, |proven, proves| proven | proves);
         if proven {
             Ok((hello, agreed))

@@ -67,7 +67,7 @@ fn alpn(versions: Versions) -> Vec<Vec<u8>> {
 
 /// Returns the cryptography of all TLS connections. It is passed explicitly, because a process-wide default would
 /// depend on which crate sets it first.
-#[allow(deprecated, reason = "newer versions of rustls warn that ring has no post-quantum algorithms")]
+#[allow(deprecated, reason = "rustls warns that ring has no post-quantum algorithms; see ADR 0021")]
 pub fn crypto_provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
 }

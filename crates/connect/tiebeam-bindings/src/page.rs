@@ -1,7 +1,7 @@
 //! The dashboard's page of bindings, connections and substitutions.
 
 use futures::FutureExt as _;
-use maud::{Markup, html};
+use maud::{Html, html};
 use tiebeam_admin::Access;
 use tiebeam_api::binding::{Bindings, origin};
 use tiebeam_api::operations::{DeleteBinding, GetBindings};
@@ -35,7 +35,7 @@ async fn view(context: &Context, address: &Address) -> Result<View, PageError> {
     });
     let view = View::new("bindings", "Bindings").part("problems", unreadable.await);
     let spec =
-        if rows.is_empty() { Markup::default() } else { resource::spec(context, address, GetBindings::new()).await };
+        if rows.is_empty() { Html::default() } else { resource::spec(context, address, GetBindings::new()).await };
     let rows = resource::listing(address, rows, |row| row.name.clone(), |rows| table(context, rows))?;
     Ok(view.part("bindings", rows).part("spec", spec))
 }
@@ -67,7 +67,7 @@ fn rows(all: Bindings) -> Vec<Row> {
     rows
 }
 
-fn table(context: &Context, rows: &[Row]) -> Markup {
+fn table(context: &Context, rows: &[Row]) -> Html {
     if rows.is_empty() {
         let hint = " says what does the tasks that workflows address to services of AWS.";
         return empty("No bindings", html! { code { "tiebeam workflow bind FILE" } (hint) });
@@ -82,7 +82,7 @@ fn table(context: &Context, rows: &[Row]) -> Markup {
     }
 }
 
-fn actions(context: &Context, row: &Row) -> Markup {
+fn actions(context: &Context, row: &Row) -> Html {
     let mut actions = Actions::new(context, link("bindings", &[("name", &row.name)]));
     actions.offer::<DeleteBinding>("delete", "Delete", resource::delete_button(row.kind));
     actions.render()

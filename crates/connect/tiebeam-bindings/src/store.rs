@@ -87,7 +87,7 @@ impl BindingStore {
 }
 
 fn approval_key(name: &str, source: &str) -> String {
-    format!("{BINDINGS_PREFIX}approved/{name}/{:x}", Sha256::digest(source))
+    format!("{BINDINGS_PREFIX}approved/{name}/{}", hex::encode(Sha256::digest(source)))
 }
 
 fn inspect(name: &str, value: &[u8]) -> Content {

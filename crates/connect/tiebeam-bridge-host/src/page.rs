@@ -1,7 +1,7 @@
 //! The dashboard's pages of bridges.
 
 use futures::FutureExt as _;
-use maud::{Markup, html};
+use maud::{Html, html};
 use tiebeam_admin::Access;
 use tiebeam_api::bridge::{BridgeState, BridgeView};
 use tiebeam_api::operations::{
@@ -77,7 +77,7 @@ async fn change(context: &Context, address: &Address) -> Result<Done, PageError>
     Ok(done)
 }
 
-fn table(bridges: &[BridgeView]) -> Markup {
+fn table(bridges: &[BridgeView]) -> Html {
     if bridges.is_empty() {
         let hint = " copies records between a topic and RabbitMQ, other Kafka brokers or a graph database.";
         return empty("No bridges", html! { code { "tiebeam bridge apply FILE" } (hint) });
@@ -93,7 +93,7 @@ fn table(bridges: &[BridgeView]) -> Markup {
     }
 }
 
-fn row(bridge: &BridgeView) -> Markup {
+fn row(bridge: &BridgeView) -> Html {
     html! {
         tr data-key=(bridge.name) {
             td { (BRIDGES.name_link(&bridge.name)) }
@@ -117,7 +117,7 @@ fn tone(bridge: &BridgeView) -> Tone {
     }
 }
 
-fn facts(bridge: &BridgeView) -> Markup {
+fn facts(bridge: &BridgeView) -> Html {
     html! {
         dl.facts {
             dt { "State" } dd { (state(tone(bridge), bridge.state.as_str())) }
@@ -136,7 +136,7 @@ fn facts(bridge: &BridgeView) -> Markup {
     }
 }
 
-fn actions(context: &Context, bridge: &BridgeView) -> Markup {
+fn actions(context: &Context, bridge: &BridgeView) -> Html {
     let mut actions = Actions::new(context, link("bridge", &[("name", &bridge.name)]));
     if bridge.state == BridgeState::Paused {
         let resume = html! { p { "It continues where it stopped." } button.main { "Resume this bridge" } };

@@ -43,7 +43,6 @@ impl Graphs {
     }
 
     /// Checks the pools regularly. Never returns.
-    #[must_use]
     pub fn maintain(self) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             loop {

@@ -101,7 +101,6 @@ impl Destination {
     ///
     /// # Errors
     /// If the broker can't be reached, refuses the login, lacks the destination, or still blocks an earlier sink.
-    #[must_use]
     pub fn open(&self) -> BoxFuture<'static, Result<RabbitSink, BridgeError>> {
         let destination = self.clone();
         Box::pin(async move { destination.open_as("tiebeam sink").await })

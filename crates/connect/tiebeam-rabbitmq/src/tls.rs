@@ -1,7 +1,6 @@
 //! The certificates of a connection.
 
 use std::error::Error;
-use std::sync::Arc;
 
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -25,7 +24,7 @@ impl Tls {
             None => _ = roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs),
         }
 
-        let builder = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
+        let builder = ClientConfig::builder_with_provider(tiebeam_http::crypto_provider());
         let builder = builder.with_safe_default_protocol_versions()?.with_root_certificates(roots);
         let Some((chain, key)) = &self.identity else { return Ok(builder.with_no_client_auth()) };
         let key = PrivateKeyDer::from_pem_slice(key.as_bytes()).map_err(|_| "`key` has no private key in PEM")?;

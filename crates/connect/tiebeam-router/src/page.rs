@@ -1,7 +1,7 @@
 //! The dashboard's pages of routes.
 
 use futures::FutureExt as _;
-use maud::{Markup, html};
+use maud::{Html, html};
 use tiebeam_admin::Access;
 use tiebeam_api::operations::{
     DeleteRoute, DiscardRouteDeadLetters, GetRoute, GetRouteSpec, ListRoutes, PauseRoute, RedriveRoute, ResumeRoute,
@@ -76,7 +76,7 @@ async fn change(context: &Context, address: &Address) -> Result<Done, PageError>
     Ok(done)
 }
 
-fn table(routes: &[RouteView]) -> Markup {
+fn table(routes: &[RouteView]) -> Html {
     let Some(first) = routes.first() else {
         let hint = " sends records or events to a topic, a workflow, a service or a webhook.";
         return empty("No routes", html! { code { "tiebeam route apply FILE" } (hint) });
@@ -95,7 +95,7 @@ fn table(routes: &[RouteView]) -> Markup {
     }
 }
 
-fn row(route: &RouteView) -> Markup {
+fn row(route: &RouteView) -> Html {
     html! {
         tr data-key=(route.name) {
             td { (ROUTES.name_link(&route.name)) }
@@ -120,7 +120,7 @@ fn tone(route: &RouteView) -> Tone {
     }
 }
 
-fn facts(route: &RouteView) -> Markup {
+fn facts(route: &RouteView) -> Html {
     html! {
         dl.facts {
             dt { "State" } dd { (state(tone(route), route.state.as_str())) }
@@ -137,7 +137,7 @@ fn facts(route: &RouteView) -> Markup {
     }
 }
 
-fn actions(context: &Context, route: &RouteView) -> Markup {
+fn actions(context: &Context, route: &RouteView) -> Html {
     let mut actions = Actions::new(context, link("route", &[("name", &route.name)]));
     if route.state == RouteState::Paused {
         let resume = html! { p { "It continues where it stopped." } button.main { "Resume this route" } };

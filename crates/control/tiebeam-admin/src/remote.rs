@@ -192,7 +192,7 @@ impl Remote {
         let (sender, piece) = oneshot::channel();
         answer.send(sender).await.map_err(|_| closed_error())?;
         let (bytes, is_last) = piece.await.map_err(|_| closed_error())??;
-        Ok(Piece { bytes, answer: Some(number).filter(|_| !is_last) })
+        Ok(Piece { bytes, answer: (!is_last).then_some(number) })
     }
 
     /// Keeps an answer open for requests of its next pieces. Returns its number.

@@ -160,7 +160,6 @@ async fn around_all(State(ServerState(server)): State<ServerState>, mut request:
 impl Server {
     /// Accepts connections. The future never ends, and may be dropped and made again: open connections stay, and new
     /// clients wait meanwhile. The port stays bound until the server and these futures are dropped.
-    #[must_use]
     pub fn run(&self) -> BoxFuture<'static, ()> {
         Box::pin(self.connections.clone().serve(Arc::clone(&self.listener), self.router.clone()))
     }

@@ -9,7 +9,6 @@ use tiebeam_net::ServerCertificate;
 use tiebeam_world::lock;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsAcceptor;
-use tokio_rustls::rustls::crypto::ring::default_provider;
 use tokio_rustls::rustls::version::{TLS12, TLS13};
 use tokio_rustls::rustls::{ServerConfig, SupportedProtocolVersion};
 use tokio_rustls::server::TlsStream;
@@ -150,7 +149,7 @@ fn with_acceptor(certificates: Vec<ServerCertificate>, hosts: &HostCertificates,
         config.cert_resolver = Arc::new(resolver);
         config
     } else {
-        ServerConfig::builder_with_provider(Arc::new(default_provider()))
+        ServerConfig::builder_with_provider(tiebeam_net::crypto_provider())
             .with_protocol_versions(offer.versions)
             .expect("the provider supports each version of TLS")
             .with_no_client_auth()

@@ -5,7 +5,6 @@ use std::sync::{Arc, RwLock};
 
 use tiebeam_world::{read_lock, write_lock};
 use tokio_rustls::rustls::client::verify_server_name;
-use tokio_rustls::rustls::crypto::ring::default_provider;
 use tokio_rustls::rustls::pki_types::pem::{self, PemObject as _};
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use tokio_rustls::rustls::server::{ClientHello, ParsedCertificate, ResolvesServerCert};
@@ -40,7 +39,7 @@ impl HostCertificates {
         let chain: Result<Vec<_>, pem::Error> = CertificateDer::pem_slice_iter(text).collect();
         let chain = chain.map_err(|_| HostCertificateError::Text)?;
         let key = PrivateKeyDer::from_pem_slice(text).map_err(|_| HostCertificateError::Text)?;
-        let certificate = CertifiedKey::from_der(chain, key, &default_provider())?;
+        let certificate = CertifiedKey::from_der(chain, key, &tiebeam_net::crypto_provider())?;
         write_lock(&self.0).insert(host.to_owned(), Arc::new(certificate));
         Ok(())
     }

@@ -1,7 +1,7 @@
 //! The dashboard's pages of backups and their jobs.
 
 use futures::FutureExt as _;
-use maud::{Markup, html};
+use maud::{Html, html};
 use tiebeam_admin::Access;
 use tiebeam_api::operations::{CreateBackup, ListBackupJobs, ListBackups, RestoreBackup, VerifyBackup};
 use tiebeam_api::problems::Area;
@@ -56,7 +56,7 @@ async fn backups(context: &Context, address: &Address) -> View {
     view.part("actions", actions.render()).part("backups", table)
 }
 
-fn backup_row(context: &Context, backup: &BackupView) -> Markup {
+fn backup_row(context: &Context, backup: &BackupView) -> Html {
     let mut actions = Actions::new(context, link("backups", &[("id", &backup.id)]));
     let verify = html! { p { "Reads and checks every byte." } button.main { "Verify this backup" } };
     actions.offer::<VerifyBackup>("verify", "Verify", verify);
@@ -95,7 +95,7 @@ async fn jobs(context: &Context) -> Result<View, PageError> {
     Ok(tab(context, "Backup jobs").await.part("jobs", table))
 }
 
-fn job_row(job: &BackupJobView) -> Markup {
+fn job_row(job: &BackupJobView) -> Html {
     let (tone, details) = match job.status {
         BackupJobStatus::Running => (Tone::Busy, &job.activity),
         BackupJobStatus::Succeeded => (Tone::Good, &job.warning),

@@ -1,4 +1,4 @@
-use maud::{Markup, html};
+use maud::{Html, html};
 use tiebeam_api::{Operation, Role};
 
 use crate::context::Context;
@@ -8,7 +8,7 @@ use crate::context::Context;
 pub struct Actions<'a> {
     context: &'a Context,
     to: String,
-    forms: Vec<Markup>,
+    forms: Vec<Html>,
 }
 
 impl<'a> Actions<'a> {
@@ -18,12 +18,12 @@ impl<'a> Actions<'a> {
     }
 
     /// Offers an action that runs the operation `O`. `content` has its explanation, its fields and its button.
-    pub fn offer<O: Operation>(&mut self, action: &str, title: &str, content: Markup) {
+    pub fn offer<O: Operation>(&mut self, action: &str, title: &str, content: Html) {
         self.offer_to(O::DECLARATION.role, action, title, content);
     }
 
     /// Offers an action to users with `role`. The handler of the form must check that role too.
-    pub fn offer_to(&mut self, role: Role, action: &str, title: &str, content: Markup) {
+    pub fn offer_to(&mut self, role: Role, action: &str, title: &str, content: Html) {
         if self.context.has_role(role) {
             let separator = if self.to.contains('?') { '&' } else { '?' };
             let to = format!("{}{separator}do={action}", self.to);
@@ -34,7 +34,7 @@ impl<'a> Actions<'a> {
     }
 
     /// Renders the forms.
-    pub fn render(&self) -> Markup {
+    pub fn render(&self) -> Html {
         html! { @if !self.forms.is_empty() { div.actions { @for form in &self.forms { (form) } } } }
     }
 }

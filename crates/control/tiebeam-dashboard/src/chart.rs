@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::elements::{Tone, decimal, unknown};
 use crate::history::{PAUSE_MAX, WINDOW};
@@ -74,14 +74,14 @@ impl Line {
 }
 
 /// Draws a chart of values from the [`History`](crate::history::History).
-pub fn draw(title: &str, lines: &[Line]) -> Markup {
+pub fn draw(title: &str, lines: &[Line]) -> Html {
     let oldest = lines.iter().filter_map(|line| line.points.first()).map(|(age, _)| *age).max();
     let period = PERIODS.into_iter().find(|period| oldest.is_none_or(|age| age <= *period)).unwrap_or(WINDOW);
     render(title, lines, &Axes { top_min: 1.0, ..Axes::new(period, PAUSE_MAX, decimal) })
 }
 
 /// Draws a chart, with the present values above it.
-pub fn render(title: &str, lines: &[Line], axes: &Axes) -> Markup {
+pub fn render(title: &str, lines: &[Line], axes: &Axes) -> Html {
     let values = || lines.iter().flat_map(|line| &line.points).map(|(_, value)| *value);
     let lowest = values().fold(0.0, f64::min);
     let peak = lines.iter().map(Line::peak).fold(0.0, f64::max);

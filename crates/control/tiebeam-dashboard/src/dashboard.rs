@@ -155,14 +155,12 @@ impl Dashboard {
 
     /// Renders the pages that browsers show, and sends them the changes. The future never ends. Dropping it ends the
     /// browsers' streams, which they open again; pages are still served, but update only after the next call.
-    #[must_use]
     pub fn run(&self) -> BoxFuture<'static, ()> {
         Box::pin(self.live.run())
     }
 
     /// As [`run`](Self::run), and records the last minutes of a small cluster while no page is open, so that charts are
     /// filled from the start.
-    #[must_use]
     pub fn run_with_history(&self, source: Arc<dyn Source>) -> BoxFuture<'static, ()> {
         let live = self.live.run();
         let history = self.history.clone().run(source);

@@ -1,6 +1,6 @@
 //! Elements that several pages use, and how they write numbers, times and data.
 
-use maud::{Markup, Render, html};
+use maud::{Html, ToHtml, html};
 use tiebeam_api::{ClusterView, LossView};
 
 use crate::indent::indent;
@@ -37,59 +37,59 @@ impl Tone {
 }
 
 /// A state in a word, with a colour.
-pub fn state(tone: Tone, word: &str) -> Markup {
+pub fn state(tone: Tone, word: &str) -> Html {
     html! { span.state.(tone.class()) { (word) } }
 }
 
 /// Renders a problem with its kind in a word, and with advice. Only [`Tone::Bad`] stands out.
-pub fn finding(tone: Tone, kind: &str, what: &str, advice: impl Render) -> Markup {
+pub fn finding(tone: Tone, kind: &str, what: &str, advice: impl ToHtml) -> Html {
     html! { div.problem.finding.minor[tone != Tone::Bad] { (state(tone, kind)) div { b { (what) } div.soft { (advice) } } } }
 }
 
 /// Renders the placeholder of an empty list, with a hint what to do.
-pub fn empty(what: &str, hint: impl Render) -> Markup {
+pub fn empty(what: &str, hint: impl ToHtml) -> Html {
     html! { div.empty { p { (what) } p.soft { (hint) } } }
 }
 
 /// A button that copies the text of the element before it. It needs the script, and is hidden without.
-pub fn copy_button() -> Markup {
+pub fn copy_button() -> Html {
     html! { button.copy.scripted type="button" { "Copy" } }
 }
 
 /// A number in a table. Zeros are paler, so that others stand out.
-pub fn count(value: u64) -> Markup {
+pub fn count(value: u64) -> Html {
     html! { @if value == 0 { span.zero { "0" } } @else { (grouped(value)) } }
 }
 
 /// Renders how many records a reader has lost, beside its lag; nothing if it has lost none.
-pub fn lost(losses: &[LossView]) -> Markup {
+pub fn lost(losses: &[LossView]) -> Html {
     html! { @if !losses.is_empty() { " " (state(Tone::Bad, &format!("{} lost", grouped(LossView::total(losses))))) } }
 }
 
 /// Renders a number with its name, linked to a page with details.
-pub fn tile(name: &str, value: impl Into<String>, tone: Tone, to: &str) -> Markup {
+pub fn tile(name: &str, value: impl Into<String>, tone: Tone, to: &str) -> Html {
     filter_tile(name, value, tone, to, None)
 }
 
 /// Renders a tile such as "2 of 3", which is red unless the part is the whole.
-pub fn share_tile(name: &str, part: usize, whole: usize, to: &str) -> Markup {
+pub fn share_tile(name: &str, part: usize, whole: usize, to: &str) -> Html {
     let tone = if part == whole { Tone::Neutral } else { Tone::Bad };
     tile(name, format!("{} of {}", grouped(part as u64), grouped(whole as u64)), tone, to)
 }
 
 /// Renders a number that filters the list below it. `current` is `"true"` for the filter that applies.
-pub fn filter_tile(name: &str, value: impl Into<String>, tone: Tone, to: &str, current: Option<&str>) -> Markup {
+pub fn filter_tile(name: &str, value: impl Into<String>, tone: Tone, to: &str, current: Option<&str>) -> Html {
     let value: String = value.into();
     html! { li { a href=(to) aria-current=[current] { b.(tone.class()) { (value) } span { (name) } } } }
 }
 
 /// Renders a dash in place of an unknown value.
-pub fn unknown() -> Markup {
+pub fn unknown() -> Html {
     html! { span.soft { "–" } }
 }
 
 /// The pager below a list: back to its beginning, and on to the next page.
-pub fn pager(first: Option<String>, next: Option<String>) -> Markup {
+pub fn pager(first: Option<String>, next: Option<String>) -> Html {
     html! {
         @if first.is_some() || next.is_some() {
             nav.pager aria-label="Pages" {
@@ -150,7 +150,7 @@ pub fn duration(ms: i64) -> String {
 }
 
 /// A moment in UTC, to the second; milliseconds since 1970, 0 if unknown.
-pub fn time(at_ms: i64) -> Markup {
+pub fn time(at_ms: i64) -> Html {
     if at_ms <= 0 {
         return unknown();
     }
@@ -166,7 +166,7 @@ pub fn parse_time(text: &str) -> Option<i64> {
 }
 
 /// The time of day in UTC, to the millisecond.
-pub fn time_of_day(at_ms: i64) -> Markup {
+pub fn time_of_day(at_ms: i64) -> Html {
     if at_ms <= 0 {
         return unknown();
     }
@@ -187,7 +187,7 @@ pub fn excerpt(text: &str) -> String {
 }
 
 /// Shows bytes: JSON indented, other text as it is, and the rest as hexadecimal digits.
-pub fn data(bytes: &[u8]) -> Markup {
+pub fn data(bytes: &[u8]) -> Html {
     let text = match std::str::from_utf8(bytes) {
         Ok("") => return html! { p.soft { "empty" } },
         Ok(text) => pretty(text),
@@ -219,14 +219,14 @@ impl Nodes<'_> {
 }
 
 /// Links to sibling pages, each given by its name and its title. `current` is the title of the shown one.
-pub fn tabs(pages: &[(&str, &str)], current: &str) -> Markup {
+pub fn tabs(pages: &[(&str, &str)], current: &str) -> Html {
     html! {
         div.tabs { @for (page, title) in pages { a href=(page) aria-current=[(*title == current).then_some("true")] { (title) } } }
     }
 }
 
 /// Renders a field of a form that has one of `choices`.
-pub fn choice(label: &str, name: &str, choices: &[&str], current: &str) -> Markup {
+pub fn choice(label: &str, name: &str, choices: &[&str], current: &str) -> Html {
     html! { label { (label) select name=(name) { @for word in choices { option selected[*word == current] { (word) } } } } }
 }
 

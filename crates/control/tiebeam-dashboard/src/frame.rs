@@ -2,7 +2,7 @@
 
 use axum::http::{HeaderName, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use maud::{DOCTYPE, Markup, PreEscaped, html};
+use maud::{DOCTYPE, Html, html};
 
 use crate::address::{Address, link};
 use crate::assets::STYLE;
@@ -41,9 +41,9 @@ pub(crate) fn document(
     address: &Address,
     view: &View,
     notice: Option<&str>,
-    visitor: &Markup,
+    visitor: &Html,
     role: &str,
-) -> Markup {
+) -> Html {
     let entries = pages.navigation();
     let assets = pages.assets();
 
@@ -56,8 +56,8 @@ pub(crate) fn document(
                 title { (view.title) " – Tiebeam" }
                 link rel="icon" href=(ICON);
                 // Modules run when the page is complete.
-                script type="module" { (PreEscaped(&assets.script)) }
-                style { (PreEscaped(STYLE)) }
+                script type="module" { (Html::from_already_escaped(assets.script.clone())) }
+                style { (Html::from_already_escaped_const(STYLE)) }
             }
             body data-build=(assets.build) data-role=(role) data-live=[view.is_live.then(|| address.to_string())] {
                 a.skip href="#main" { "Skip to content" }
@@ -74,7 +74,7 @@ pub(crate) fn document(
                     p #stale .problem {}
                     div #error data-part role="alert" {}
                     @if view.part_html(WARNINGS).is_none() { div #(WARNINGS) data-part {} }
-                    @for part in &view.parts { div #(part.id) data-part { (PreEscaped(&part.html)) } }
+                    @for part in &view.parts { div #(part.id) data-part { (Html::from_already_escaped(part.html.to_string())) } }
                 }
                 (keys(&entries))
             }
@@ -87,7 +87,7 @@ pub(crate) fn refusal(pages: &Pages, status: StatusCode, address: &Address, view
     (status, headers(pages), document(pages, address, view, None, &html! {}, "")).into_response()
 }
 
-fn navigation(entries: &[Entry], section: &str) -> Markup {
+fn navigation(entries: &[Entry], section: &str) -> Html {
     html! {
         nav aria-label="Pages" {
             @for group in entries.chunk_by(|a, b| a.group == b.group) {
@@ -102,7 +102,7 @@ fn navigation(entries: &[Entry], section: &str) -> Markup {
 }
 
 /// Lists the keyboard shortcuts. They need the script, so only the script shows the list.
-fn keys(entries: &[Entry]) -> Markup {
+fn keys(entries: &[Entry]) -> Html {
     html! {
         dialog #keys aria-labelledby="keys-title" {
             h2 #keys-title { "Keyboard shortcuts" }

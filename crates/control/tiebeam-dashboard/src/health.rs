@@ -1,13 +1,13 @@
 //! Shows the cluster's model of health: problems, and the states of groups and replicas.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use tiebeam_api::{GroupHealth, HealthProblem, ProblemKind, ReplicaHealth, ReplicaState};
 
 use crate::elements::{Nodes, Tone, finding, state};
 use crate::problems::folded;
 
 /// Lists problems of Raft groups, each with what to do.
-pub fn problems<'a>(problems: impl Iterator<Item = &'a HealthProblem>) -> Markup {
+pub fn problems<'a>(problems: impl Iterator<Item = &'a HealthProblem>) -> Html {
     folded(problems.map(|HealthProblem { kind, what, hint, .. }| {
         let advice = html! { "What to do: " (hint) };
         (*kind, finding(tone(*kind), &kind.to_string(), what, advice))
@@ -19,7 +19,7 @@ fn tone(kind: ProblemKind) -> Tone {
 }
 
 /// Renders the worst of the conditions of a topic or a group.
-pub fn condition(conditions: &[ProblemKind]) -> Markup {
+pub fn condition(conditions: &[ProblemKind]) -> Html {
     conditions.first().map_or_else(|| state(Tone::Good, "healthy"), |worst| state(tone(*worst), &worst.to_string()))
 }
 
@@ -29,7 +29,7 @@ pub(crate) fn is_moving(group: &GroupHealth) -> bool {
 }
 
 /// Renders three cells: the state of a group, its leader and its replicas.
-pub fn cells(nodes: Nodes<'_>, group: &GroupHealth) -> Markup {
+pub fn cells(nodes: Nodes<'_>, group: &GroupHealth) -> Html {
     html! {
         td title=(group.summary()) { (condition(&group.conditions)) }
         td.w { @if let Some(leader) = group.leader { (nodes.name(leader)) }
@@ -39,7 +39,7 @@ pub fn cells(nodes: Nodes<'_>, group: &GroupHealth) -> Markup {
     }
 }
 
-fn replica(nodes: Nodes<'_>, replica: ReplicaHealth) -> Markup {
+fn replica(nodes: Nodes<'_>, replica: ReplicaHealth) -> Html {
     let tone = match replica.state {
         ReplicaState::InSync => Tone::Neutral,
         ReplicaState::CatchingUp | ReplicaState::Empty => Tone::Busy,

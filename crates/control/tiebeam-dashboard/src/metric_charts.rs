@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures::future::join_all;
-use maud::{Markup, html};
+use maud::{Html, html};
 use tiebeam_api::operations::QueryMetric;
 use tiebeam_api::{MetricQuery, MetricResult};
 
@@ -35,7 +35,7 @@ struct QueriedLine {
 
 /// A drawn chart, with the reasons why its values are incomplete.
 struct Drawn {
-    figure: Markup,
+    figure: Html,
     gaps: Vec<String>,
 }
 
@@ -86,7 +86,7 @@ impl Chart {
 ///
 /// # Errors
 /// If that parameter is none of the offered ranges.
-pub async fn section(context: &Context, address: &Address, charts: &[Chart]) -> Result<Markup, PageError> {
+pub async fn section(context: &Context, address: &Address, charts: &[Chart]) -> Result<Html, PageError> {
     let minutes = address.number("minutes")?.unwrap_or(RANGES[1]);
     if !RANGES.contains(&minutes) {
         return Err(PageError::Invalid(format!("parameter minutes is {minutes}, expected one of {RANGES:?}")));

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use tiebeam_api::{MetricFunction, MetricKind, MetricResult, MetricSeries, MetricView};
 
 use crate::chart::{Axes, Line, render};
@@ -15,7 +15,7 @@ const TONES: [Tone; 5] = [Tone::Busy, Tone::Good, Tone::Warning, Tone::Neutral, 
 const ROWS_MAX: usize = 100;
 
 /// Draws the series with the highest values.
-pub fn draw(title: &str, function: MetricFunction, range: Duration, result: &MetricResult) -> Markup {
+pub fn draw(title: &str, function: MetricFunction, range: Duration, result: &MetricResult) -> Html {
     let line = |(series, tone): (&MetricSeries, Tone)| Line::through(name(series), tone, points(result, series));
     let lines: Vec<_> = highest_first(result).into_iter().zip(TONES).map(line).collect();
     render(title, &lines, &axes(function, range, result))
@@ -37,7 +37,7 @@ fn ages(result: &MetricResult) -> impl DoubleEndedIterator<Item = Duration> {
 }
 
 /// Lists the series with their present, lowest and highest values.
-pub fn table(function: MetricFunction, result: &MetricResult) -> Markup {
+pub fn table(function: MetricFunction, result: &MetricResult) -> Html {
     let format = unit(&result.metric, function);
     let cell =
         |value: Option<f64>| html! { td.n { @if let Some(value) = value { (format(value)) } @else { (unknown()) } } };

@@ -1,6 +1,6 @@
 //! Lets subsystems add to the first page.
 
-use maud::Markup;
+use maud::Html;
 use tiebeam_api::GroupHealth;
 
 use crate::history::History;
@@ -14,11 +14,11 @@ pub type RenderOverview = fn(&Report, &History) -> Overview;
 #[non_exhaustive]
 pub struct Overview {
     /// [Tiles](crate::elements::tile) that follow the number of nodes, under the heading "Cluster".
-    pub cluster_tiles: Markup,
+    pub cluster_tiles: Html,
     /// A heading of the subsystem's own, with the tiles under it.
-    pub section: Option<(&'static str, Markup)>,
+    pub section: Option<(&'static str, Html)>,
     /// [Charts](crate::chart::draw) of the last minutes.
-    pub charts: Markup,
+    pub charts: Html,
     /// The list of the subsystem's Raft groups.
     pub raft_groups: Option<GroupList>,
 }

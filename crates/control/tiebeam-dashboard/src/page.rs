@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::{Arc, OnceLock};
 
 use futures::future::BoxFuture;
-use maud::Markup;
+use maud::Html;
 use tiebeam_admin::Access;
 use tiebeam_api::ChaosView;
 
@@ -150,7 +150,7 @@ impl Page {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ChaosPart {
     pub(crate) id: &'static str,
-    pub(crate) render: fn(&ChaosView) -> Markup,
+    pub(crate) render: fn(&ChaosView) -> Html,
 }
 
 /// Some pages, such as those of a subsystem. The default has none.
@@ -233,7 +233,7 @@ impl Pages {
 
     /// Adds the part `id` to the page of chaos mode, to show the effects of its faults.
     #[must_use]
-    pub fn with_chaos_part(mut self, id: &'static str, render: fn(&ChaosView) -> Markup) -> Self {
+    pub fn with_chaos_part(mut self, id: &'static str, render: fn(&ChaosView) -> Html) -> Self {
         self.chaos_parts.push(ChaosPart { id, render });
         self
     }

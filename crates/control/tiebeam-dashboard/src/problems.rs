@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use tiebeam_admin::AccessRole;
 use tiebeam_api::problems::{ClusterProblem, Severity};
 
@@ -16,7 +16,7 @@ const PROBLEMS_SHOWN: usize = 7;
 const OF_A_KIND_SHOWN: usize = 3;
 
 /// Lists all problems. Visitors without a role don't get their causes.
-pub(crate) fn list(problems: &[ClusterProblem], role: Option<AccessRole>, kinds: &Kinds) -> Markup {
+pub(crate) fn list(problems: &[ClusterProblem], role: Option<AccessRole>, kinds: &Kinds) -> Html {
     if problems.is_empty() {
         return html! { p.notice.all-clear { "No problems: all checks pass." } };
     }
@@ -24,7 +24,7 @@ pub(crate) fn list(problems: &[ClusterProblem], role: Option<AccessRole>, kinds:
 }
 
 /// Shows the first rows of each kind, and folds the others.
-pub(crate) fn folded<Kind: Ord>(rows: impl Iterator<Item = (Kind, Markup)>) -> Markup {
+pub(crate) fn folded<Kind: Ord>(rows: impl Iterator<Item = (Kind, Html)>) -> Html {
     let mut shown = Vec::new();
     let mut folded = Vec::new();
     let mut counts = BTreeMap::<Kind, usize>::new();
@@ -50,7 +50,7 @@ pub(crate) fn folded<Kind: Ord>(rows: impl Iterator<Item = (Kind, Markup)>) -> M
 }
 
 /// Renders the kind of a problem in the colour of its severity.
-pub(crate) fn kind(problem: &ClusterProblem) -> Markup {
+pub(crate) fn kind(problem: &ClusterProblem) -> Html {
     let (tone, words) = label(problem);
     state(tone, &words)
 }
@@ -64,7 +64,7 @@ pub(crate) fn label(problem: &ClusterProblem) -> (Tone, String) {
     }
 }
 
-fn row(problem: &ClusterProblem, role: Option<AccessRole>, kinds: &Kinds) -> Markup {
+fn row(problem: &ClusterProblem, role: Option<AccessRole>, kinds: &Kinds) -> Html {
     let details = html! {
         @if let Some(cause) = &problem.cause {
             div { @if role.is_some() { (cause) } @else { a href="sign-in" { "Sign in to see the cause." } } }

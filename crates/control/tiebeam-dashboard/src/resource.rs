@@ -1,7 +1,7 @@
 //! The parts that the pages of all kinds of resources share. Kinds are in the plural, as in the files of an
 //! application.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use tiebeam_api::Operation;
 use tiebeam_api::operations::ListReferences;
 use tiebeam_api::problems::ClusterProblem;
@@ -40,12 +40,12 @@ pub async fn view(context: &Context, kind: &'static str, name: &str) -> View {
 }
 
 /// Lists the problems of a resource.
-pub async fn problems_of(context: &Context, kind: &str, name: &str) -> Markup {
+pub async fn problems_of(context: &Context, kind: &str, name: &str) -> Html {
     problems_where(context, |problem| context.pages.kinds.concerns(problem, kind, name)).await
 }
 
 /// Lists some of the cluster's problems; nothing if there are none.
-pub async fn problems_where(context: &Context, selects: impl Fn(&ClusterProblem) -> bool) -> Markup {
+pub async fn problems_where(context: &Context, selects: impl Fn(&ClusterProblem) -> bool) -> Html {
     let Ok(all) = tiebeam_world::timeout(OPTIONAL_TIMEOUT, context.source().problems()).await else {
         return finding(
             Tone::Warning,
@@ -59,7 +59,7 @@ pub async fn problems_where(context: &Context, selects: impl Fn(&ClusterProblem)
 }
 
 /// Shows the spec that `operation` returns, or why the user doesn't get it.
-pub async fn spec<O: Operation>(context: &Context, address: &Address, operation: O) -> Markup {
+pub async fn spec<O: Operation>(context: &Context, address: &Address, operation: O) -> Html {
     let role = O::DECLARATION.role;
     let content = match context.run(operation).await {
         Ok(json) => masked_json(address, &json),
@@ -69,7 +69,7 @@ pub async fn spec<O: Operation>(context: &Context, address: &Address, operation:
     html! { h2 { "Spec" } (content) }
 }
 
-fn masked_json(address: &Address, json: &[u8]) -> Markup {
+fn masked_json(address: &Address, json: &[u8]) -> Html {
     let Ok(mut spec) = serde_json::from_slice::<OrderedJson>(json) else {
         return html! { p.problem { "The spec is nested too deeply for this page." } };
     };
@@ -80,7 +80,7 @@ fn masked_json(address: &Address, json: &[u8]) -> Markup {
 }
 
 /// Renders the end of a form that deletes a resource which others may use. Its handler calls [`check_unused`].
-pub fn delete_button(noun: &str) -> Markup {
+pub fn delete_button(noun: &str) -> Html {
     html! {
         label { input type="checkbox" name="force"; " even if other resources use it" }
         button.danger { "Delete this " (noun) }
@@ -102,12 +102,12 @@ pub async fn check_unused(context: &Context, fields: &Fields, kind: &str, name: 
 }
 
 /// As [`ResourceKind::name_link`](crate::ResourceKind::name_link), for a kind of any subsystem.
-pub fn name_link(context: &Context, kind: &str, name: &str) -> Markup {
+pub fn name_link(context: &Context, kind: &str, name: &str) -> Html {
     html! { @if let Some(kind) = context.pages.kinds.get(kind) { (kind.name_link(name)) } @else { (name) } }
 }
 
 /// Renders a row of `dl.facts` that links to the resource's part of the application.
-pub fn data_flow(kind: &str, name: &str) -> Markup {
+pub fn data_flow(kind: &str, name: &str) -> Html {
     let to = link("application", &[("kind", kind), ("name", name)]);
     html! { dt { "Data flow" } dd { a href=(to) { "Show in the application" } } }
 }
@@ -117,8 +117,8 @@ pub fn listing<T>(
     address: &Address,
     mut items: Vec<T>,
     name: impl Fn(&T) -> String,
-    table: impl FnOnce(&[T]) -> Markup,
-) -> Result<Markup, PageError> {
+    table: impl FnOnce(&[T]) -> Html,
+) -> Result<Html, PageError> {
     let search = address.get("search").unwrap_or_default();
     items.retain(|item| name(item).contains(search));
     let skipped = address.number::<usize>("skip")?.unwrap_or(0).min(items.len());
@@ -133,7 +133,7 @@ pub fn listing<T>(
     })
 }
 
-pub(crate) fn search_form(search: &str) -> Markup {
+pub(crate) fn search_form(search: &str) -> Html {
     html! { form.filter { label { "Name contains" input type="search" name="search" value=(search); } button { "Show" } } }
 }
 

@@ -1,6 +1,6 @@
 //! Declares how the pages of all subsystems show the resources of one kind.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 /// Links to the page that shows the object with this name; none if the name is malformed.
 pub type LinkByName = fn(&str) -> Option<String>;
@@ -65,7 +65,7 @@ impl ResourceKind {
 
     /// Renders the name of a resource, linked to its page if it has one.
     #[must_use]
-    pub fn name_link(&self, name: &str) -> Markup {
+    pub fn name_link(&self, name: &str) -> Html {
         html! { @if let Some(to) = self.link(name) { a href=(to) { (name) } } @else { (name) } }
     }
 

@@ -1,6 +1,6 @@
 //! Masks secrets until the user asks for them, since others may see the screen. Roles decide who can ask.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::Value;
 use tiebeam_api::MASK;
 use tiebeam_api::binding::origin;
@@ -17,7 +17,7 @@ pub fn are_revealed(address: &Address) -> bool {
 }
 
 /// Links to the same page with its secrets, or without them.
-pub fn toggle(address: &Address) -> Markup {
+pub fn toggle(address: &Address) -> Html {
     let (reveal, title) = if are_revealed(address) { ("", "Hide secrets") } else { ("true", "Show secrets") };
     html! { p { a href=(address.with(&[("reveal", reveal)])) { (title) } } }
 }

@@ -7,7 +7,7 @@ use axum::extract::{FromRequest as _, Request, State};
 use axum::http::{HeaderValue, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Form};
-use maud::{Markup, html};
+use maud::{Html, html};
 use tiebeam_admin::{COOKIE, Caller, ServerState, client_address, is_https};
 
 use crate::address::Address;
@@ -34,7 +34,7 @@ pub(crate) fn view(reason: &str, to: &str) -> View {
 }
 
 /// Renders the current user for the navigation.
-pub(crate) fn visitor(caller: &Caller, may_sign_in: bool) -> Markup {
+pub(crate) fn visitor(caller: &Caller, may_sign_in: bool) -> Html {
     html! {
         @match caller {
             Caller::Account(account) => form.visitor method="post" action="sign-out" {

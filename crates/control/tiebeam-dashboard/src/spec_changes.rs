@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::Value;
 
 use crate::elements::excerpt;
@@ -14,7 +14,7 @@ type Leaves = BTreeMap<Vec<String>, Value>;
 
 /// Renders a line for each value that is removed, and one for each that is added; none if the specs are equal.
 #[must_use]
-pub fn between(before: &Value, after: &Value) -> Option<Markup> {
+pub fn between(before: &Value, after: &Value) -> Option<Html> {
     let lines = lines(before, after);
     if lines.is_empty() {
         return None;

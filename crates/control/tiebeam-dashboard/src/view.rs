@@ -1,6 +1,6 @@
 use std::sync::Arc;
 
-use maud::Markup;
+use maud::Html;
 
 use crate::live::Part;
 
@@ -29,7 +29,7 @@ impl View {
     }
 
     /// Adds a part, which is sent again whenever it changes.
-    pub fn part(mut self, id: &'static str, content: Markup) -> Self {
+    pub fn part(mut self, id: &'static str, content: Html) -> Self {
         self.parts.push(Part { id, html: Arc::from(content.into_string()) });
         self
     }

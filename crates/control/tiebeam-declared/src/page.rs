@@ -1,7 +1,7 @@
 //! Shows resources in the dashboard.
 
 use futures::FutureExt as _;
-use maud::{Markup, html};
+use maud::{Html, html};
 use tiebeam_admin::{Access, AccessRole, Problem};
 use tiebeam_api::declared::ResourceView;
 use tiebeam_dashboard::elements::{Tone, empty, finding, state, time, unknown};
@@ -29,7 +29,7 @@ pub fn pages(inventory: Inventory) -> Pages {
 ///
 /// # Errors
 /// If the key store doesn't answer.
-pub async fn unreadable(store: &Store) -> Result<Markup, PageError> {
+pub async fn unreadable(store: &Store) -> Result<Html, PageError> {
     let entries = store.entries().await?;
     Ok(html! {
         @for entry in entries.iter().filter(|entry| entry.is_unreadable()) {
@@ -52,7 +52,7 @@ async fn list(inventory: Inventory, context: &Context, address: &Address) -> Res
     Ok(View::new("resources", "Resources").part("resources", table(context, &resources)).without_live_updates())
 }
 
-fn table(context: &Context, resources: &[ResourceView]) -> Markup {
+fn table(context: &Context, resources: &[ResourceView]) -> Html {
     if resources.is_empty() {
         return empty("No resources", "Deployments, routes, schedules and the like appear here with their authors.");
     }
@@ -67,7 +67,7 @@ fn table(context: &Context, resources: &[ResourceView]) -> Markup {
     }
 }
 
-fn row(context: &Context, resource: &ResourceView) -> Markup {
+fn row(context: &Context, resource: &ResourceView) -> Html {
     html! {
         tr {
             td { a href=(link("resources", &[("kind", &resource.kind)])) { (resource.kind) } }

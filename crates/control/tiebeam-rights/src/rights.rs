@@ -75,7 +75,6 @@ impl Rights {
     }
 
     /// Reads the rights, and applies each change. The future never ends; it may be dropped, and made again.
-    #[must_use]
     pub fn follow(self) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             loop {
@@ -128,7 +127,6 @@ impl Rights {
     }
 
     /// Waits until the user `name`, or the ACLs for that user, are no longer as in `before`.
-    #[must_use]
     pub fn wait_for_change(&self, name: &str, before: Arc<Policy>) -> BoxFuture<'static, ()> {
         let mut policy = self.policy.subscribe();
         let name = name.to_owned();
@@ -136,7 +134,6 @@ impl Rights {
     }
 
     /// Waits until the token of `instance` has ended, or the ACLs for all users are no longer as in `before`.
-    #[must_use]
     pub fn wait_for_instance_change(
         &self,
         instance: Arc<InstanceIdentity>,

@@ -47,7 +47,6 @@ impl Export {
 
     /// Returns the future that makes the last export. Call this while the tree runs, since only then the metrics can be
     /// found. Await the future after the tree has stopped, so that it includes all that the applications have counted.
-    #[must_use]
     pub fn last(&self) -> BoxFuture<'static, ()> {
         let metrics = self.metrics.clone().map(|client| (client, self.scraper.scrape()));
         let spans = self.spans.clone();

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures::FutureExt;
-use maud::{Markup, html};
+use maud::{Html, html};
 use tiebeam_admin::{Access, AccessRole};
 use tiebeam_api::operations::QueryMetric;
 use tiebeam_api::{MetricFunction, MetricKind, MetricQuery, MetricResult, MetricView, UnansweredNode};
@@ -68,7 +68,7 @@ async fn list(telemetry: Telemetry, at: &Address) -> Result<View, PageError> {
     Ok(View::new("telemetry", "Metrics").part("charts", charts).part("filter", filter).part("list", table(&found)))
 }
 
-fn table(metrics: &[&MetricView]) -> Markup {
+fn table(metrics: &[&MetricView]) -> Html {
     html! {
         @if metrics.is_empty() { (empty("No metrics", "No name contains this text.")) } @else {
             div.scroll { table {
@@ -114,7 +114,7 @@ async fn metric(telemetry: Telemetry, at: &Address) -> Result<View, PageError> {
     Ok(View::of("telemetry", name).part("filter", form(at, &query, &result)).part("chart", chart))
 }
 
-fn form(at: &Address, query: &MetricQuery, result: &MetricResult) -> Markup {
+fn form(at: &Address, query: &MetricQuery, result: &MetricResult) -> Html {
     let select = |name: &str, chosen: &str, options: &[&str]| {
         let other = Some(&chosen).filter(|chosen| !options.contains(chosen));
         html! { select name=(name) { @for option in options.iter().chain(other) {
@@ -150,7 +150,7 @@ fn range(at: &Address) -> Result<Duration, PageError> {
     }
 }
 
-fn ranges(telemetry: &Telemetry, at: &Address, chosen: Duration) -> Markup {
+fn ranges(telemetry: &Telemetry, at: &Address, chosen: Duration) -> Html {
     let kept = telemetry.samples().retention().max(chosen).as_secs() / 60;
     html! {
         nav.tabs aria-label="Range" { @for minutes in RANGES.into_iter().filter(|minutes| *minutes <= kept) {
@@ -162,7 +162,7 @@ fn ranges(telemetry: &Telemetry, at: &Address, chosen: Duration) -> Markup {
 }
 
 /// Explains why values are incomplete.
-fn gaps(unanswered: &[UnansweredNode], warnings: &[String]) -> Markup {
+fn gaps(unanswered: &[UnansweredNode], warnings: &[String]) -> Html {
     html! {
         @if !unanswered.is_empty() {
             p.problem { @for UnansweredNode { node, reason } in unanswered { "The values lack " (node) ": " (reason) ". " } }

@@ -137,7 +137,6 @@ impl Telemetry {
 
     /// Samples the metrics that `server` serves. The future never ends, and may be dropped and made again.
     #[doc(hidden)]
-    #[must_use]
     pub fn sample(&self, server: ServerState) -> BoxFuture<'static, ()> {
         self.scraper.clone().run(server, self.samples.clone()).boxed()
     }

@@ -156,7 +156,6 @@ impl ServiceListener {
     }
 
     /// Closes the ports, and waits for running requests. Streams without an end then get the stop's timeout.
-    #[must_use]
     pub fn finish_answers(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             self.finish_connections().await;

@@ -123,7 +123,7 @@ async fn answer(mut used: Use, head: CallHead, body: Bytes) -> Result<Parts, Mod
     };
 
     let request = Request { endpoint: head.endpoint, is_stream: head.is_stream, body };
-    let submitted = replica.submit(request, Some(deadline).filter(|_| is_fast)).await;
+    let submitted = replica.submit(request, is_fast.then_some(deadline)).await;
     if let Err(error) = &submitted {
         // The text may quote the request.
         tracing::debug!(build = %head.build, kind = error.kind().as_str(), "replica has refused a request");

@@ -1,7 +1,7 @@
 //! The dashboard's pages of models.
 
 use futures::FutureExt as _;
-use maud::{Markup, html};
+use maud::{Html, html};
 use tiebeam_admin::Access;
 use tiebeam_api::model::{ModelList, ModelReplicaState, ModelView};
 use tiebeam_api::operations::{GetModelSpec, ListModels, LoadModel, RemoveModel, UnloadModel};
@@ -84,7 +84,7 @@ async fn change(context: &Context, address: &Address, fields: &Fields) -> Result
     Ok(Done::new(link("model", &[("name", name)]), notice))
 }
 
-fn facts(model: &ModelView) -> Markup {
+fn facts(model: &ModelView) -> Html {
     html! {
         dl.facts {
             dt { "Replicas" } dd { (replicas(model)) }
@@ -100,7 +100,7 @@ fn facts(model: &ModelView) -> Markup {
     }
 }
 
-fn actions(context: &Context, model: &ModelView) -> Markup {
+fn actions(context: &Context, model: &ModelView) -> Html {
     let mut actions = Actions::new(context, link("model", &[("name", &model.name)]));
     let load = html! { p { "Loads it before a request needs it." } button.main { "Load this model" } };
     actions.offer::<LoadModel>("load", "Load", load);
@@ -113,7 +113,7 @@ fn actions(context: &Context, model: &ModelView) -> Markup {
     actions.render()
 }
 
-fn models(models: &[ModelView]) -> Markup {
+fn models(models: &[ModelView]) -> Html {
     if models.is_empty() {
         return empty("No models", html! { code { "tiebeam model add FILE" } " serves a model through OpenAI's API." });
     }
@@ -128,7 +128,7 @@ fn models(models: &[ModelView]) -> Markup {
     }
 }
 
-fn row(model: &ModelView) -> Markup {
+fn row(model: &ModelView) -> Html {
     html! {
         tr data-key=(model.name) {
             td { (MODELS.name_link(&model.name)) @if model.pinned { div.soft { "pinned" } } }
@@ -144,7 +144,7 @@ fn row(model: &ModelView) -> Markup {
     }
 }
 
-fn replicas(model: &ModelView) -> Markup {
+fn replicas(model: &ModelView) -> Html {
     html! {
         @if model.replicas.is_empty() { span.soft { "not loaded" } }
         @for replica in &model.replicas {
@@ -154,7 +154,7 @@ fn replicas(model: &ModelView) -> Markup {
     }
 }
 
-fn budgets(list: &ModelList) -> Markup {
+fn budgets(list: &ModelList) -> Html {
     html! {
         h2 { "Budgets" }
         div.scroll { table {

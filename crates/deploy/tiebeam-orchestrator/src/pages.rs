@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures::FutureExt as _;
 use futures::future::join;
-use maud::{Markup, html};
+use maud::{Html, html};
 use tiebeam_admin::Access;
 use tiebeam_api::Operation as _;
 use tiebeam_api::deployment::{DeploymentDetails, DeploymentState, DeploymentView, LogPage};
@@ -133,7 +133,7 @@ async fn change(context: &Context, address: &Address, fields: &Fields) -> Result
     Ok(Done::new(link("deployment", &[("name", name)]), "deployment-changed"))
 }
 
-fn actions(context: &Context, details: &DeploymentDetails) -> Markup {
+fn actions(context: &Context, details: &DeploymentDetails) -> Html {
     let mut actions = Actions::new(context, link("deployment", &[("name", &details.deployment.name)]));
     let scale = html! {
         label { "Instances" input type="number" name="count" min="0" value=(details.deployment.desired) required; }
@@ -156,7 +156,7 @@ fn actions(context: &Context, details: &DeploymentDetails) -> Markup {
     actions.render()
 }
 
-fn logs(address: &Address, page: &LogPage) -> Markup {
+fn logs(address: &Address, page: &LogPage) -> Html {
     html! {
         @if let Some(instance) = address.get("instance") {
             p { "These are the lines of instance " (instance) ". " a href={ (address.with(&[("instance", "")])) "#logs" } { "Show all" } }
@@ -171,7 +171,7 @@ fn logs(address: &Address, page: &LogPage) -> Markup {
     }
 }
 
-fn table(deployments: &[DeploymentView]) -> Markup {
+fn table(deployments: &[DeploymentView]) -> Html {
     if deployments.is_empty() {
         return empty(
             "No deployments",
@@ -202,7 +202,7 @@ fn tone(state: DeploymentState) -> Tone {
     }
 }
 
-fn summary(details: &DeploymentDetails) -> Markup {
+fn summary(details: &DeploymentDetails) -> Html {
     html! {
         (table(std::slice::from_ref(&details.deployment)))
         @if !details.deployment.addresses.is_empty() {
@@ -221,7 +221,7 @@ fn summary(details: &DeploymentDetails) -> Markup {
     }
 }
 
-fn instances(address: &Address, details: &DeploymentDetails) -> Markup {
+fn instances(address: &Address, details: &DeploymentDetails) -> Html {
     let tone = |state: &str| match state {
         "healthy" => Tone::Good,
         "unhealthy" | "failed" | "lost" => Tone::Bad,

@@ -45,7 +45,6 @@ impl ActorGroup {
     ///
     /// # Errors
     /// The reason why its `init` has failed.
-    #[must_use]
     pub fn start(
         &self,
         starter: Starter,

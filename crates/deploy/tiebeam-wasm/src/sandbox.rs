@@ -282,7 +282,7 @@ impl State {
 
         let add =
             |used: u64| Some(used + bytes).filter(|used| *used <= total_memory.bytes.saturating_add(OVERHEAD_BYTES));
-        while own.used_bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add).is_err() {
+        while own.used_bytes.try_update(Ordering::Relaxed, Ordering::Relaxed, add).is_err() {
             if !own.idle.upgrade().is_some_and(|idle| idle.clear()) {
                 bail!("the actors of its instance need more memory than {total_memory}; see module.total_memory");
             }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use syn::{Data, Fields, GenericArgument, GenericParam, PathArguments, TraitBoundModifier, Type, TypeParamBound};
+use syn::{Data, Fields, GenericArgument, GenericParam, PathArguments, Type, TypeParamBound};
 use toml::Table;
 
 use crate::exports::{self, Definition, Export, Exports, Item};
@@ -202,9 +202,7 @@ impl<'a> Program<'a> {
     fn bound(&self, definition: &Definition, bound: &TypeParamBound) -> Option<String> {
         match bound {
             TypeParamBound::Lifetime(lifetime) => Some(lifetime.to_string()),
-            TypeParamBound::Trait(bound) if matches!(bound.modifier, TraitBoundModifier::Maybe(_)) => {
-                Some("?Sized".to_owned())
-            }
+            TypeParamBound::Trait(bound) if bound.maybe.is_some() => Some("?Sized".to_owned()),
             TypeParamBound::Trait(bound) => {
                 let segments = exports::segments(&bound.path);
                 let ours = self.exports.find_from(definition.module, &segments).and_then(|item| self.paths.get(&item));

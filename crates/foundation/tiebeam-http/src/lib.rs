@@ -40,4 +40,4 @@ pub use self::object_connector::{ObjectConnector, may_need_checksum};
 pub use self::proxy::{ForwardProxy, ProxyVariables};
 pub use self::restricted_client::{RestrictedClient, WebhookError};
 pub use self::retry_after::retry_after;
-pub use self::trust::{CaFileError, Trust};
+pub use self::trust::{CaFileError, Trust, crypto_provider};

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
-use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
+use rustls::crypto::{CryptoProvider, WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::pem::{self, PemObject as _};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
@@ -26,6 +26,13 @@ pub enum CaFileError {
     Empty,
 }
 
+/// Returns the cryptography of connections to other systems.
+#[must_use]
+#[allow(deprecated, reason = "rustls warns that ring has no post-quantum algorithms; see ADR 0021")]
+pub fn crypto_provider() -> Arc<CryptoProvider> {
+    Arc::new(rustls::crypto::ring::default_provider())
+}
+
 /// The certificate authorities by which a client verifies the certificates of servers.
 #[derive(Debug)]
 pub struct Trust {
@@ -39,7 +46,7 @@ impl Trust {
     /// Begins with no authority.
     #[must_use]
     pub fn nobody() -> Self {
-        let algorithms = rustls::crypto::ring::default_provider().signature_verification_algorithms;
+        let algorithms = crypto_provider().signature_verification_algorithms;
         Self { roots: RootCertStore::empty(), named: Vec::new(), algorithms }
     }
 
@@ -79,7 +86,7 @@ impl Trust {
     }
 
     pub(crate) fn into_config(self) -> ClientConfig {
-        ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
+        ClientConfig::builder_with_provider(crypto_provider())
             .with_safe_default_protocol_versions()
             .expect("ring has the default versions")
             .dangerous()

@@ -202,7 +202,7 @@ pub(crate) fn table_entry(method: &Method, message: &TokenStream) -> Option<Toke
 
 /// Rejects blocks that can't be an actor.
 fn check_block(block: &ItemImpl) -> Result<()> {
-    if let Some((_, path, _)) = &block.trait_ {
+    if let Some((path, _)) = &block.trait_ {
         let message = "`#[actor]` belongs on the actor's inherent `impl` block; \
                        to implement a protocol use `#[tiebeam::protocol]`";
         return Err(Error::new_spanned(path, message));

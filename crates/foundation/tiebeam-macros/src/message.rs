@@ -30,6 +30,11 @@ pub(crate) fn lint_allowances() -> TokenStream {
     }
 }
 
+/// Silences the lint about an `async` method of a trait that awaits nothing, for one that calls a user's plain method.
+pub(crate) fn may_not_await() -> TokenStream {
+    quote!(#[allow(unknown_lints, clippy::unused_async_trait_impl, reason = "the user's method needn't be async")])
+}
+
 /// Converts `add_item` to `AddItem`.
 pub(crate) fn camel_case(name: &Ident) -> String {
     let name = name.to_string();
@@ -192,11 +197,13 @@ pub(crate) fn handler(
         ReplyMode::Immediate => quote_spanned!(span=> reply_to.send(#call)),
         ReplyMode::Deferred => call.clone(),
     };
+    let may_not_await = may_not_await();
     let body = match through {
         ReplyMode::Immediate => quote_spanned! {span=>
             impl #parameters ::tiebeam::Handler<#message> for #actor #clause {
                 type Reply = #reply;
 
+                #may_not_await
                 async fn handle(&mut self, message: #message, ctx: &mut ::tiebeam::Ctx<Self>) -> #reply {
                     let _ = (&message, &ctx);
                     #call
@@ -207,6 +214,7 @@ pub(crate) fn handler(
             impl #parameters ::tiebeam::Deferred<#message> for #actor #clause {
                 type Reply = #reply;
 
+                #may_not_await
                 async fn handle_call(
                     &mut self,
                     message: #message,

@@ -3,7 +3,7 @@
 use proc_macro2::{Span, TokenStream};
 use quote::{ToTokens, quote};
 use syn::spanned::Spanned;
-use syn::{Attribute, Error, FnArg, Ident, LitInt, Meta, Result, ReturnType, Signature, Type};
+use syn::{Attribute, Error, FnArg, Ident, LitInt, Meta, ReceiverKind, Result, ReturnType, Signature, Type};
 
 use crate::signature::{self, Parameter};
 
@@ -191,7 +191,7 @@ fn reply_to_as_field(parameter: Parameter) -> Parameter {
 pub(crate) fn check_receiver(what: &str, signature: &Signature) -> Result<()> {
     let name = &signature.ident;
     match signature.inputs.first() {
-        Some(FnArg::Receiver(receiver)) if receiver.reference.is_some() && receiver.colon_token.is_none() => Ok(()),
+        Some(FnArg::Receiver(receiver)) if matches!(receiver.kind, ReceiverKind::Reference(..)) => Ok(()),
         Some(FnArg::Receiver(receiver)) => {
             let message = format!("{what} `{name}` would consume the actor; take `&mut self` or `&self`");
             Err(Error::new_spanned(receiver, message))

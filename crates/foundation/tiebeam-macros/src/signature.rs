@@ -4,7 +4,7 @@ use proc_macro2::{Group, Span, TokenStream, TokenTree};
 use quote::{ToTokens, format_ident};
 use syn::spanned::Spanned;
 use syn::visit::{self, Visit};
-use syn::{Error, FnArg, GenericArgument, Ident, Pat, PathArguments, Result, ReturnType, Signature, Type};
+use syn::{Error, FnArg, GenericArgument, Ident, Pat, PathArguments, Result, ReturnType, Safety, Signature, Type};
 
 /// A parameter other than `self`.
 pub(crate) enum Parameter {
@@ -74,7 +74,7 @@ pub(crate) fn check_plain(what: &str, signature: &Signature) -> Result<()> {
             "can't be generic, because each message has a fixed type; make the actor generic instead",
         );
     }
-    if let Some(keyword) = &signature.unsafety {
+    if let Safety::Unsafe(keyword) = &signature.safety {
         return refuse(keyword, "can't be unsafe, because the sender of a message can't guarantee its preconditions");
     }
     if let Some(variadic) = &signature.variadic {
@@ -124,7 +124,7 @@ impl<'ast> Visit<'ast> for Borrows {
     }
 
     // Lifetimes in the signature of a function pointer don't make the pointer borrow anything.
-    fn visit_type_bare_fn(&mut self, _: &'ast syn::TypeBareFn) {}
+    fn visit_type_fn_ptr(&mut self, _: &'ast syn::TypeFnPtr) {}
 
     fn visit_parenthesized_generic_arguments(&mut self, _: &'ast syn::ParenthesizedGenericArguments) {}
 

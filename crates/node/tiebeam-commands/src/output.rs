@@ -42,7 +42,7 @@ pub fn show<T: Serialize, const N: usize>(
 /// Starts a table with these column heads.
 pub fn table(head: &[&str]) -> Table {
     let mut table = Table::new();
-    table.load_preset(presets::ASCII_MARKDOWN).set_header(cells(head));
+    table.load_style(presets::ASCII_MARKDOWN).set_header(cells(head));
     table
 }
 

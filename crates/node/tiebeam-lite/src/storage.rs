@@ -100,7 +100,7 @@ fn check(dir: &Path, topics_dirs: &[PathBuf]) -> Result<String> {
     let (wal, recovered, snapshots) = open(dir)?;
 
     let mut table = Table::new();
-    table.load_preset(presets::ASCII_MARKDOWN).set_header(["group", "first entry", "last entry", "snapshot bytes"]);
+    table.load_style(presets::ASCII_MARKDOWN).set_header(["group", "first entry", "last entry", "snapshot bytes"]);
     for group in wal.groups() {
         let snapshot = snapshots.verify(group)?;
         let rows = Files::verify_newest(&snapshots, group)?;

@@ -15,12 +15,12 @@ impl Node {
         // If no handler can be installed, SIGHUP ends the process, as is its default.
         let Ok(mut hangup) = signal(SignalKind::hangup()) else {
             tracing::debug!("no handler for SIGHUP can be installed, so the configuration is never reloaded");
-            return std::future::pending().await;
+            std::future::pending::<Infallible>().await
         };
 
         loop {
             // `recv` returns none only when the runtime shuts down.
-            let Some(()) = hangup.recv().await else { return std::future::pending().await };
+            let Some(()) = hangup.recv().await else { std::future::pending::<Infallible>().await };
 
             tracing::debug!("received SIGHUP, reading the configuration again");
             let error: Box<dyn Error> = match read() {

@@ -163,14 +163,12 @@ impl Node {
 
     /// Runs the checks of all nodes, and returns the cluster's problems, for a simulation.
     #[doc(hidden)]
-    #[must_use]
     pub fn problems(&self) -> BoxFuture<'_, tiebeam_api::problems::ProblemList> {
         tiebeam_admin::Source::fresh_problems(&*self.backend)
     }
 
     /// Checks whether `node` can be stopped now, for a simulation.
     #[doc(hidden)]
-    #[must_use]
     pub fn can_stop(&self, node: NodeId) -> BoxFuture<'_, tiebeam_api::StopCheck> {
         tiebeam_admin::Source::can_stop(&*self.backend, node)
     }

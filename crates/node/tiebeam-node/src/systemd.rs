@@ -58,7 +58,7 @@ impl ServiceManager {
     /// Reports the end of the start, and each change of the node's health.
     pub(crate) async fn follow(&self, node: &Node) -> Infallible {
         if self.socket.is_none() {
-            return std::future::pending().await;
+            std::future::pending::<Infallible>().await;
         }
 
         let began = tiebeam_world::now();

@@ -13,9 +13,7 @@ impl Digest {
     pub(crate) fn of(key: &(impl Serialize + ?Sized)) -> Result<Self, InvalidCacheKey> {
         let mut json = serde_json::to_value(key).map_err(|error| InvalidCacheKey(error.to_string()))?;
         json.sort_all_objects();
-        let mut hasher = Sha256::new();
-        serde_json::to_writer(&mut hasher, &json).map_err(|error| InvalidCacheKey(error.to_string()))?;
-        Ok(Self(hasher.finalize().into()))
+        Ok(Self(Sha256::digest(json.to_string()).into()))
     }
 }
 

@@ -26,9 +26,8 @@ fn each_command_of_the_tour_prints_what_the_page_shows() {
     let mut terminal = Terminal::open(dir.path());
 
     let pieces: Vec<&str> = PAGE.split("```").collect();
-    for pair in pieces.chunks_exact(2) {
-        let prose = pair[0];
-        let (language, block) = pair[1].split_once('\n').unwrap();
+    for &[prose, fenced] in pieces.as_chunks().0 {
+        let (language, block) = fenced.split_once('\n').unwrap();
         match language {
             // These blocks install the command and start the cluster.
             "sh" => {}

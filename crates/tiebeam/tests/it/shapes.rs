@@ -118,6 +118,7 @@ async fn actor_can_be_defined_in_a_function() {
 
     #[tiebeam::actor]
     impl Back {
+        #[allow(clippy::unused_async_trait_impl, reason = "this is the user's own method")]
         async fn init() -> Self {
             Self
         }

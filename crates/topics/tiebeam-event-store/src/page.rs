@@ -3,7 +3,7 @@
 mod sentence;
 
 use futures::FutureExt as _;
-use maud::{Markup, html};
+use maud::{Html, html};
 use tiebeam_admin::{Access, AccessRole, Problem};
 use tiebeam_api::operations::ListEvents;
 use tiebeam_api::{EventPage, EventView};
@@ -66,7 +66,7 @@ async fn query(events: &Events, address: &Address) -> Result<EventPage, PageErro
     Ok(events.query(request).await.map_err(Problem::from)?)
 }
 
-fn table(address: &Address, page: &EventPage) -> Markup {
+fn table(address: &Address, page: &EventPage) -> Html {
     let first = address.get("cursor").map(|_| address.with(&[("cursor", "")]));
     let next = page.next.as_ref().map(|cursor| address.with(&[("cursor", cursor)]));
     html! {
@@ -83,7 +83,7 @@ fn table(address: &Address, page: &EventPage) -> Markup {
     }
 }
 
-fn row(address: &Address, event: &EventView) -> Markup {
+fn row(address: &Address, event: &EventView) -> Html {
     let narrowed = |name, value| address.with(&[(name, value), ("cursor", "")]);
     let json = event.data.to_string();
     html! {

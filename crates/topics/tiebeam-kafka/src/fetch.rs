@@ -238,7 +238,7 @@ impl Broker {
             }
         };
 
-        let status = Some(reader.status()).filter(|_| is_upgraded);
+        let status = is_upgraded.then(|| reader.status());
         Ok(Fetched {
             bytes,
             next,

@@ -143,7 +143,7 @@ impl Files {
 
         let unusable = |source| TlsError::Unusable { path: certificate.to_owned(), source };
         #[allow(deprecated, reason = "newer versions of rustls warn that ring has no post-quantum algorithms")]
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = tiebeam_net::crypto_provider();
         let config = ServerConfig::builder_with_provider(Arc::clone(&provider));
         let config = config.with_safe_default_protocol_versions().map_err(unusable)?;
 

@@ -1,7 +1,7 @@
 //! The dashboard's pages of subjects and their schemas.
 
 use futures::FutureExt as _;
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::{Value, json};
 use tiebeam_admin::Access;
 use tiebeam_api::Role;
@@ -60,7 +60,7 @@ async fn list(registry: Registry, address: &Address) -> Result<View, PageError> 
     Ok(View::new("schemas", "Schemas").part("schemas", subjects))
 }
 
-fn table(subjects: &[(String, Vec<Version>)]) -> Markup {
+fn table(subjects: &[(String, Vec<Version>)]) -> Html {
     if subjects.is_empty() {
         return empty(
             "No schemas",
@@ -117,7 +117,7 @@ fn version_link(subject: &str, version: u32) -> String {
     link("schema", &[("name", subject), ("version", &version.to_string())])
 }
 
-fn actions(context: &Context, to: String, schema: &StoredSchema, level: Option<Compatibility>) -> Markup {
+fn actions(context: &Context, to: String, schema: &StoredSchema, level: Option<Compatibility>) -> Html {
     let mut actions = Actions::new(context, to);
     let register = html! {
         label { "Schema, with the same format and references" textarea name="schema" rows="12" required { (schema.text) } }

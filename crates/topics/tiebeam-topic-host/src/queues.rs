@@ -46,7 +46,7 @@ impl Drop for Mover {
 /// Never returns.
 pub(crate) async fn tend(node: NodeTopics, replicas: FetchServer, oldest: OldestJobs) {
     let mut movers: BTreeMap<Key, Mover> = BTreeMap::new();
-    for check in 0_u64.. {
+    for check in 0..=u64::MAX {
         tiebeam_world::tick(paced(CHECK_INTERVAL, &replicas)).await;
         let queues = led_queues(&node);
         let mut before = std::mem::take(&mut movers);

@@ -65,7 +65,6 @@ impl ActorIngress {
     }
 
     /// Answers a request whose path continues with `path` after `/.tiebeam/actors/`.
-    #[must_use]
     pub fn answer(self, path: String, request: Request) -> BoxFuture<'static, Response> {
         Box::pin(async move {
             let mut answer = match *request.method() {

@@ -1,7 +1,7 @@
 //! The dashboard's pages of durable actors.
 
 use futures::FutureExt as _;
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::Value;
 use tiebeam_admin::{Access, AccessRole};
 use tiebeam_api::durable::{ActorSummary, ActorView, DeadLetter, MessageView, Overview};
@@ -83,17 +83,17 @@ fn actor_link(kind: &str, key: &str, more: Option<(&str, &str)>) -> String {
     link("durable-actor", &[("kind", kind), ("key", key)].into_iter().chain(more).collect::<Vec<_>>())
 }
 
-fn json(value: &Value) -> Markup {
+fn json(value: &Value) -> Html {
     data(value.to_string().as_bytes())
 }
 
-fn outboxes(overview: &Overview) -> Markup {
+fn outboxes(overview: &Overview) -> Html {
     html! { @for outbox in &overview.outboxes { @if let Some(problem) = &outbox.problem {
         (finding(Tone::Warning, "waiting", &format!("{} effects wait for {}", grouped(outbox.waiting), outbox.to), problem))
     } } }
 }
 
-fn kind_table(overview: &Overview) -> Markup {
+fn kind_table(overview: &Overview) -> Html {
     if overview.kinds.is_empty() {
         return empty(
             "No durable actors",
@@ -110,7 +110,7 @@ fn kind_table(overview: &Overview) -> Markup {
     } } }
 }
 
-fn actor_table(kind: &str, actors: &[ActorSummary]) -> Markup {
+fn actor_table(kind: &str, actors: &[ActorSummary]) -> Html {
     if actors.is_empty() {
         return empty("No actors", "An actor is listed once it has stored something.");
     }
@@ -123,7 +123,7 @@ fn actor_table(kind: &str, actors: &[ActorSummary]) -> Markup {
     } } }
 }
 
-fn dead_letters(kind: &str, letters: &[DeadLetter]) -> Markup {
+fn dead_letters(kind: &str, letters: &[DeadLetter]) -> Html {
     let action = |id: u64, action| link("durable-kind", &[("kind", kind), ("id", &id.to_string()), ("do", action)]);
     html! { @if !letters.is_empty() {
         h2 { "Dead letters" }
@@ -146,7 +146,7 @@ fn dead_letters(kind: &str, letters: &[DeadLetter]) -> Markup {
     } }
 }
 
-fn stored_state(actor: &ActorView) -> Markup {
+fn stored_state(actor: &ActorView) -> Html {
     html! {
         h2 { "State" }
         @match actor.version.zip(actor.changed_ms) {
@@ -156,14 +156,14 @@ fn stored_state(actor: &ActorView) -> Markup {
     }
 }
 
-fn message_cells(message: &MessageView) -> Markup {
+fn message_cells(message: &MessageView) -> Html {
     html! {
         td { (message.method) (json(&message.arguments)) }
         td { @if let Some(error) = &message.error { (state(Tone::Warning, &format!("{} failed", message.attempts))) " " (error) } }
     }
 }
 
-fn messages(actor: &ActorView) -> Markup {
+fn messages(actor: &ActorView) -> Html {
     html! { @if actor.message_count > 0 {
         h2 { "Waiting messages " span.soft { "(" (grouped(actor.message_count)) ")" } }
         div.scroll { table {
@@ -173,7 +173,7 @@ fn messages(actor: &ActorView) -> Markup {
     } }
 }
 
-fn timers(actor: &ActorView) -> Markup {
+fn timers(actor: &ActorView) -> Html {
     html! { @if !actor.timers.is_empty() {
         h2 { "Timers" }
         div.scroll { table {
@@ -186,7 +186,7 @@ fn timers(actor: &ActorView) -> Markup {
     } }
 }
 
-fn rows(actor: &ActorView) -> Markup {
+fn rows(actor: &ActorView) -> Html {
     let next = actor.rows.last().filter(|_| actor.has_more_rows);
     let next = next.map(|last| actor_link(&actor.kind, &actor.key, Some(("after", &last.key))));
     html! { @if !actor.rows.is_empty() {
@@ -199,7 +199,7 @@ fn rows(actor: &ActorView) -> Markup {
     } }
 }
 
-fn history(actor: &ActorView) -> Markup {
+fn history(actor: &ActorView) -> Html {
     let older = actor.events.last().filter(|last| last.number > 1);
     let older = older.map(|last| actor_link(&actor.kind, &actor.key, Some(("before", &last.number.to_string()))));
     html! { @if !actor.events.is_empty() {

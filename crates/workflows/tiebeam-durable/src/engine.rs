@@ -133,7 +133,6 @@ impl Engines {
     }
 
     /// Runs the actors of a partition whenever this node leads its `group`. Never returns.
-    #[must_use]
     pub fn run(&self, partition: u32, group: Group<Partition>) -> BoxFuture<'static, ()> {
         let shared = Arc::clone(&self.0);
         let replica = Replica::Raft(group.clone());

@@ -1,7 +1,7 @@
 //! The dashboard's pages of schedules.
 
 use futures::FutureExt as _;
-use maud::{Markup, html};
+use maud::{Html, html};
 use tiebeam_admin::{Access, AccessRole, Problem};
 use tiebeam_api::operations::ApplySchedule;
 use tiebeam_api::schedule::{RunOutcome, ScheduleRun, ScheduleSpec, ScheduleState, ScheduleView};
@@ -124,7 +124,7 @@ fn schedule_link(name: &str) -> String {
     link("schedule", &[("name", name)])
 }
 
-fn table(schedules: &[ScheduleView]) -> Markup {
+fn table(schedules: &[ScheduleView]) -> Html {
     if schedules.is_empty() {
         let hint = " starts a workflow by a cron expression or at an interval.";
         return empty("No schedules", html! { code { "tiebeam schedule apply FILE" } (hint) });
@@ -153,14 +153,14 @@ fn tone(schedule: &ScheduleView) -> Tone {
     }
 }
 
-fn condition(schedule: &ScheduleView) -> Markup {
+fn condition(schedule: &ScheduleView) -> Html {
     html! {
         (state(tone(schedule), &schedule.state.to_string()))
         @if let Some(problem) = &schedule.problem { div.soft { (problem) } }
     }
 }
 
-fn outcome(run: &ScheduleRun) -> Markup {
+fn outcome(run: &ScheduleRun) -> Html {
     let tone = match run.outcome {
         RunOutcome::Started => Tone::Good,
         RunOutcome::Failed => Tone::Bad,
@@ -170,7 +170,7 @@ fn outcome(run: &ScheduleRun) -> Markup {
     state(tone, &format!("{count}{}", run.outcome))
 }
 
-fn facts(schedule: &ScheduleView) -> Markup {
+fn facts(schedule: &ScheduleView) -> Html {
     let spec = &schedule.spec;
     html! {
         dl.facts {
@@ -196,8 +196,8 @@ fn facts(schedule: &ScheduleView) -> Markup {
     }
 }
 
-fn actions(schedule: &ScheduleView) -> Markup {
-    let form = |action: &str, title: &str, content: Markup| {
+fn actions(schedule: &ScheduleView) -> Html {
+    let form = |action: &str, title: &str, content: Html| {
         let to = link("schedule", &[("name", &schedule.spec.name), ("do", action)]);
         html! { details data-key=(action) { summary { (title) } form method="post" action=(to) { (content) } } }
     };
@@ -228,7 +228,7 @@ fn actions(schedule: &ScheduleView) -> Markup {
     }
 }
 
-fn spec_form(title: &str, spec: &str) -> Markup {
+fn spec_form(title: &str, spec: &str) -> Html {
     html! {
         details data-key="apply" { summary { (title) } form method="post" action=(link("schedule", &[("do", "apply")])) {
             label { "Spec in JSON" textarea name="spec" rows="12" required { (spec) } }
@@ -237,7 +237,7 @@ fn spec_form(title: &str, spec: &str) -> Markup {
     }
 }
 
-fn recent_runs(spec: &ScheduleSpec, runs: &[ScheduleRun]) -> Markup {
+fn recent_runs(spec: &ScheduleSpec, runs: &[ScheduleRun]) -> Html {
     html! {
         h2 { "Recent runs" }
         @if runs.is_empty() { p.soft { "No run has been due." } } @else {

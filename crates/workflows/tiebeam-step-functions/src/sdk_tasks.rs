@@ -68,7 +68,7 @@ async fn call(api: &Api, task: &TaskCall) -> Result<Value, Fault> {
 
 /// Returns the id for an idempotency key. It must never change, or an upgrade could start an execution twice.
 fn task_id(key: &str) -> String {
-    let mut id = format!("{:x}", Sha256::digest(key));
+    let mut id = hex::encode(Sha256::digest(key));
     id.truncate(32);
     id
 }

@@ -150,7 +150,6 @@ impl Partition {
 
     /// As [`Group::append`] in `term`, for an entry that an engine of this node has made.
     #[doc(hidden)]
-    #[must_use]
     pub fn append_own(group: &Group<Self>, command: Bytes, term: Term) -> BoxFuture<'_, Option<Appended<'_>>> {
         Box::pin(async move {
             let _announcement = group.read(|partition| partition.own_entries.announce(command.clone()));

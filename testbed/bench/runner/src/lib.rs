@@ -136,7 +136,7 @@ pub fn exec_command_if_set(config: &Path) -> anyhow::Result<()> {
 pub fn table(rows: &[Row]) -> Table {
     let mut table = Table::new();
     let header = ["row", "unit", "who", "median", "min", "max", "ours / peer"];
-    table.load_preset(presets::ASCII_MARKDOWN).set_header(header);
+    table.load_style(presets::ASCII_MARKDOWN).set_header(header);
     for row in rows {
         let ours = row.ours().map(Samples::median);
         for (column, (who, samples)) in row.columns.iter().enumerate() {

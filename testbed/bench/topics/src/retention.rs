@@ -54,7 +54,7 @@ pub(crate) async fn measure(folder: &Path, gigabytes: u64) -> anyhow::Result<()>
 
     let mut table = Table::new();
     let header = ["written", "memory at most", "disk at most", "serves again after", "records kept"];
-    table.load_preset(presets::ASCII_MARKDOWN).set_header(header);
+    table.load_style(presets::ASCII_MARKDOWN).set_header(header);
     let (total, value) = (gigabytes * 1_000_000_000 / VALUE_BYTES as u64, Bytes::from(vec![7; VALUE_BYTES]));
     let (mut sent, mut slowest) = (0, Duration::ZERO);
     for percent in KILLED_AT {

@@ -186,7 +186,7 @@ pub(crate) fn targets(rows: &[Row]) -> Table {
         ("64 partitions, to one", "x", 0.8, ratio("fsync_r1_64p", of("fsync_r1", "tiebeam"))),
     ];
     let mut table = Table::new();
-    table.load_preset(presets::ASCII_MARKDOWN).set_header(["target", "at least", "measured", "reached"]);
+    table.load_style(presets::ASCII_MARKDOWN).set_header(["target", "at least", "measured", "reached"]);
     for (what, unit, least, measured) in targets {
         let Some(measured) = measured else { continue };
         let digits = if unit == "x" { 2 } else { 0 };

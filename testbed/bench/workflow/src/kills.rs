@@ -61,7 +61,7 @@ pub(crate) async fn show(folder: &Path, kills: u32) -> anyhow::Result<()> {
     let mut longest = Vec::new();
     let mut table = Table::new();
     let header = ["kill", "node", "partitions", "longest pause in ms", "ready again after ms"];
-    table.load_preset(presets::ASCII_MARKDOWN).set_header(header);
+    table.load_style(presets::ASCII_MARKDOWN).set_header(header);
     for kill in 1..=kills {
         let (owner, owned) = owner(http_addresses[kill as usize % CORES]).await?;
         receiver.reset_pauses();
@@ -97,7 +97,7 @@ fn report(outcomes: &Outcomes, receiver: &Receiver, longest: &mut [Duration]) ->
     let effects = receiver.effects();
     let wanted = completed * STEPS.len() as u64;
     let mut table = Table::new();
-    table.load_preset(presets::ASCII_MARKDOWN).set_header(["", "measured", "target"]);
+    table.load_style(presets::ASCII_MARKDOWN).set_header(["", "measured", "target"]);
     let rows = [
         ("longest pause, median of all kills", format!("{} ms", median.as_millis()), "at most 2000 ms".to_owned()),
         ("longest pause of all", format!("{} ms", worst.as_millis()), String::new()),

@@ -155,7 +155,7 @@ fn main() -> anyhow::Result<()> {
 fn targets(rows: &[Row]) -> Table {
     let mut table = Table::new();
     let header = ["callers", "workflows/s", "target", "Restate 1.7.12", "times Restate", "reached"];
-    table.load_preset(presets::ASCII_MARKDOWN).set_header(header);
+    table.load_style(presets::ASCII_MARKDOWN).set_header(header);
     for ((callers, restate), rows) in CALLERS.into_iter().zip(RESTATE).zip(rows.chunks(METRICS.len())) {
         let ours = rows.first().and_then(|row| row.of("tiebeam")).unwrap_or_default();
         let reached = if ours >= restate * RATIO_MIN { "yes" } else { "no" };

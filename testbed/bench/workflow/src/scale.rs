@@ -97,7 +97,7 @@ fn sum(phase: Option<&Phase>) -> u64 {
 
 fn table(phases: &[Phase]) -> Table {
     let mut table = Table::new();
-    table.load_preset(presets::ASCII_MARKDOWN).set_header([
+    table.load_style(presets::ASCII_MARKDOWN).set_header([
         "workflows",
         "after s",
         "core-1 MB",

@@ -20,7 +20,7 @@ pub(crate) struct Row {
 pub(crate) fn table(rows: &[Row]) -> Table {
     let mut table = Table::new();
     let header = ["node", "ends in ms", "serves in ms", "calls", "made again", "lost", "longest call in ms"];
-    table.load_preset(presets::ASCII_MARKDOWN).set_header(header);
+    table.load_style(presets::ASCII_MARKDOWN).set_header(header);
     for Row { node, stop, start, stats } in rows {
         table.add_row([
             node.clone(),

@@ -49,7 +49,6 @@ pub trait ConfinedEdges {
     fn serve_confined(&self, service: Service, handler: RequestHandler);
 
     /// Passes the request of a confined edge to the handler for trusted nodes. The caller has checked the request.
-    #[must_use]
     fn answer_checked(
         &self,
         service: Service,

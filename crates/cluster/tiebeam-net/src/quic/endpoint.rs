@@ -521,12 +521,13 @@ impl Shared {
 
         let mut metas = [RecvMeta::default(); BATCH];
         let count = {
-            let mut slices = memory.chunks_exact_mut(DATAGRAMS_BYTES_MAX).map(IoSliceMut::new);
+            let (chunks, _) = memory.as_chunks_mut::<DATAGRAMS_BYTES_MAX>();
+            let mut slices = chunks.iter_mut().map(|chunk| IoSliceMut::new(chunk));
             let mut buffers: [_; BATCH] = std::array::from_fn(|_| slices.next().expect("memory is for BATCH buffers"));
             take(&*self.socket, &mut buffers, &mut metas)?
         };
 
-        let arrived = metas[..count].iter().zip(memory.chunks_exact(DATAGRAMS_BYTES_MAX));
+        let arrived = metas[..count].iter().zip(memory.as_chunks::<DATAGRAMS_BYTES_MAX>().0);
         {
             let mut routes = lock(&self.routes);
             for (meta, buffer) in arrived {

@@ -200,7 +200,8 @@ async fn assert_connection_survives(old_port: OldPort, first: Role) {
 
     for _ in 0..2 {
         nat.wait_for_silence().await;
-        let _silent = Some(nat.change_port().await).filter(|_| old_port == OldPort::Silent);
+        let old_socket = nat.change_port().await;
+        let _silent = (old_port == OldPort::Silent).then_some(old_socket);
 
         let (one, other) = if first == Role::Edge { (&mut edge, &mut core) } else { (&mut core, &mut edge) };
         assert_frames_arrive(one, other).await;

@@ -91,7 +91,7 @@ impl Receipt {
 
 fn receipt_key(instance_started_ms: i64, task_key: &str, item_key: &str) -> String {
     let digest = Sha256::digest(format!("{instance_started_ms}\0{task_key}\0{item_key}"));
-    format!("{BINDINGS_PREFIX}receipts/{digest:x}")
+    format!("{BINDINGS_PREFIX}receipts/{}", hex::encode(digest))
 }
 
 #[cfg(test)]

@@ -26,8 +26,11 @@ async fn both_sides_check_the_certificate_of_the_other() {
     let mut clients = RootCertStore::empty();
     clients.add(client.cert.der().clone()).unwrap();
     let key = PrivateKeyDer::Pkcs8(server.signing_key.serialize_der().into());
-    let config = ServerConfig::builder()
-        .with_client_cert_verifier(WebPkiClientVerifier::builder(clients.into()).build().unwrap())
+    let verifier = WebPkiClientVerifier::builder_with_provider(clients.into(), tiebeam_http::crypto_provider());
+    let config = ServerConfig::builder_with_provider(tiebeam_http::crypto_provider())
+        .with_safe_default_protocol_versions()
+        .unwrap()
+        .with_client_cert_verifier(verifier.build().unwrap())
         .with_single_cert(vec![server.cert.der().clone()], key);
     let mock = Mock::start([], Some(Arc::new(config.unwrap()).into())).await;
     let ping = async |tls: Value, key: String| {

@@ -119,7 +119,7 @@ fn token_needs_tls_or_loopback() {
 #[tokio::test]
 async fn token_is_sent_only_to_a_server_with_a_trusted_certificate() {
     let issued = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
-    let config = rustls::ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
+    let config = rustls::ServerConfig::builder_with_provider(tiebeam_http::crypto_provider())
         .with_safe_default_protocol_versions()
         .unwrap()
         .with_no_client_auth()

@@ -7,7 +7,7 @@ use std::fmt;
 
 use axum::http::HeaderMap;
 use axum::http::request::Parts;
-use hmac::{Hmac, Mac};
+use hmac::{Hmac, KeyInit as _, Mac};
 use sha2::{Digest, Sha256};
 
 use super::origin::header_text;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use tiebeam_actor::{Pid, Rank};
 use tiebeam_api::{ActorTies, ActorView, ClusterView, CrashView, SupervisedView, TreeLine, actor_tree};
 use tiebeam_cluster::inspect::InspectError;
@@ -134,7 +134,7 @@ fn render_crashes(address: &Address, members: &ClusterView, node: u64, crashes: 
         .part("actors", table)
 }
 
-fn filter(address: &Address, members: &ClusterView, node: u64) -> Markup {
+fn filter(address: &Address, members: &ClusterView, node: u64) -> Html {
     let by = address.get("by").unwrap_or("tree");
     html! {
         nav.tabs aria-label="Order" {
@@ -196,7 +196,7 @@ fn tree<'a>(actors: &'a [ActorView], children: &'a [SupervisedView]) -> Vec<Row<
     rows
 }
 
-fn table(rows: &[Row<'_>]) -> Markup {
+fn table(rows: &[Row<'_>]) -> Html {
     html! {
         div.scroll { table {
             thead { tr { th { "Actor" } th { "Name" } th { "State" } th.n { "Queue" } th.n { "Busy" }
@@ -213,7 +213,7 @@ fn table(rows: &[Row<'_>]) -> Markup {
 }
 
 /// Renders a line. For the child of a supervisor, queue, busyness and restarts include all actors below it.
-fn table_row(line: &TreeLine<'_>) -> Markup {
+fn table_row(line: &TreeLine<'_>) -> Html {
     let TreeLine { depth, actor, child } = *line;
     let key = actor.map(|actor| actor.pid.clone());
     let key = key.or_else(|| child.map(|child| format!("{}/{}", child.supervisor, child.id)));
@@ -242,7 +242,7 @@ fn table_row(line: &TreeLine<'_>) -> Markup {
 }
 
 /// Renders the message that an actor handles, and its last failure.
-fn notes(line: &TreeLine<'_>) -> Markup {
+fn notes(line: &TreeLine<'_>) -> Html {
     let handling = line.actor.and_then(|actor| actor.handling.as_deref());
     let failure = line.child.and_then(|child| child.last_failure_at_ms.zip(child.last_failure.as_ref()));
     html! {
@@ -257,7 +257,7 @@ fn indent(depth: usize) -> String {
     format!("indent-{}", depth.min(5))
 }
 
-fn status(actor: &ActorView) -> Markup {
+fn status(actor: &ActorView) -> Html {
     let tone = match actor.status.as_str() {
         "waiting" => Tone::Neutral,
         "suspended" => Tone::Warning,
@@ -330,7 +330,7 @@ fn render_detail(actor: &ActorView, state: Option<&str>) -> View {
 }
 
 /// The script of the page fills the table, since a trace is a stream.
-fn trace(pid: &str) -> Markup {
+fn trace(pid: &str) -> Html {
     let source = format!("api/actors/{pid}/trace?events={TRACED_MAX}");
     html! {
         div.trace data-trace=(source) hidden {
@@ -341,7 +341,7 @@ fn trace(pid: &str) -> Markup {
     }
 }
 
-fn pids(pids: &[String]) -> Markup {
+fn pids(pids: &[String]) -> Html {
     html! {
         @if pids.is_empty() { (unknown()) }
         @for pid in pids.iter().take(RELATED_ACTORS_MAX) { a.mono href=(actor_link(pid)) { (pid) } " " }

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::Value;
 
 use crate::view::View;
 
 pub(super) fn view(description: &Value) -> View {
-    let mut groups: BTreeMap<&str, Vec<Markup>> = BTreeMap::new();
+    let mut groups: BTreeMap<&str, Vec<Html>> = BTreeMap::new();
     for (path, methods) in members(&description["paths"]) {
         for (method, operation) in members(methods) {
             groups.entry(text(&operation["tags"][0])).or_default().push(request(path, method, operation));
@@ -24,7 +24,7 @@ pub(super) fn view(description: &Value) -> View {
     View::new("api", "HTTP API").part("operations", operations).without_live_updates()
 }
 
-fn request(path: &str, method: &str, operation: &Value) -> Markup {
+fn request(path: &str, method: &str, operation: &Value) -> Html {
     html! {
         details.request {
             summary { b.(method) { (method.to_uppercase()) } " " code { (path) } " " span.soft { (text(&operation["summary"])) } }

@@ -6,7 +6,7 @@ mod graph;
 use std::time::Duration;
 
 use futures::future::{BoxFuture, join, join_all};
-use maud::{Markup, html};
+use maud::{Html, html};
 use tiebeam_api::operations::ListReferences;
 use tiebeam_api::problems::ClusterProblem;
 
@@ -49,7 +49,7 @@ pub(super) async fn view(context: &Context, address: &Address) -> View {
 }
 
 /// Returns all resources with their references, and a warning for each part that is missing.
-async fn read(context: &Context) -> (Graph, Vec<Markup>) {
+async fn read(context: &Context) -> (Graph, Vec<Html>) {
     let mut lists = Vec::new();
     for page in context.pages.iter() {
         if let Some(components) = &page.components {
@@ -68,7 +68,7 @@ async fn read(context: &Context) -> (Graph, Vec<Markup>) {
     (Graph::new(components, references.collect(), &context.pages.kinds), gaps)
 }
 
-async fn or_warning<T>(noun: &str, list: BoxFuture<'_, Result<Vec<T>, PageError>>) -> (Vec<T>, Option<Markup>) {
+async fn or_warning<T>(noun: &str, list: BoxFuture<'_, Result<Vec<T>, PageError>>) -> (Vec<T>, Option<Html>) {
     let reason = match tiebeam_world::timeout(ANSWER_TIMEOUT, list).await {
         Ok(Ok(items)) => return (items, None),
         Ok(Err(error)) => error.to_string(),
@@ -78,7 +78,7 @@ async fn or_warning<T>(noun: &str, list: BoxFuture<'_, Result<Vec<T>, PageError>
 }
 
 /// Draws each set of connected resources. Those with problems come first, so that the limit doesn't hide them.
-fn flows(graph: &Graph, found: &[ClusterProblem], kinds: &Kinds) -> Markup {
+fn flows(graph: &Graph, found: &[ClusterProblem], kinds: &Kinds) -> Html {
     if graph.components.is_empty() {
         return empty("No resources", html! { code { "tiebeam apply PATH" } " creates those of an application." });
     }

@@ -1,6 +1,6 @@
 //! Chaos mode: the faults that it injects, and what subsystems show of their effects.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use tiebeam_admin::chaos::{self, ChaosError};
 use tiebeam_api::{ChaosCounts, ChaosLevel, ChaosRun, ChaosView};
 
@@ -28,7 +28,7 @@ fn render(view: &ChaosView, parts: &[ChaosPart]) -> View {
     page.part("actions", actions(view, is_allowed)).part("nodes", nodes(view))
 }
 
-fn facts(view: &ChaosView, is_allowed: bool) -> Markup {
+fn facts(view: &ChaosView, is_allowed: bool) -> Html {
     let run = view.run.filter(|_| view.is_active);
     html! {
         p { "Kills random actors, workflow engines and connections of the running cluster, to show that workflows complete anyway." }
@@ -50,7 +50,7 @@ fn seconds(level: ChaosLevel) -> String {
     }
 }
 
-fn actions(view: &ChaosView, is_allowed: bool) -> Markup {
+fn actions(view: &ChaosView, is_allowed: bool) -> Html {
     html! {
         @if view.is_active {
             div.actions.administration { form.plain method="post" action="chaos?do=stop" { button.main { "Stop chaos mode" } } }
@@ -73,7 +73,7 @@ fn actions(view: &ChaosView, is_allowed: bool) -> Markup {
     }
 }
 
-fn nodes(view: &ChaosView) -> Markup {
+fn nodes(view: &ChaosView) -> Html {
     html! {
         h2 { "Faults since each node started" }
         div.scroll { table.narrow {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use futures::future::join;
-use maud::{Markup, html};
+use maud::{Html, html};
 use tiebeam_admin::AccessRole;
 use tiebeam_api::problems::ClusterProblem;
 use tiebeam_api::{ClusterView, MemberView};
@@ -46,7 +46,7 @@ fn render(
         .part("seen-by", html! { footer { "As node " (Nodes(view).name(view.seen_by)) " sees it." } })
 }
 
-fn totals(view: &ClusterView, overviews: &[Overview]) -> Markup {
+fn totals(view: &ClusterView, overviews: &[Overview]) -> Html {
     let up = view.members.iter().filter(|member| member.up).count();
     let sections = overviews.iter().filter_map(|overview| overview.section.as_ref());
 
@@ -61,7 +61,7 @@ fn totals(view: &ClusterView, overviews: &[Overview]) -> Markup {
     }
 }
 
-fn charts(history: &History, overviews: &[Overview]) -> Markup {
+fn charts(history: &History, overviews: &[Overview]) -> Html {
     let mut groups = vec![Line::through("groups", Tone::Warning, history.points(UNHEALTHY_GROUPS))];
     let offline = Line::through("offline", Tone::Bad, history.points(OFFLINE_GROUPS));
     if offline.peak() > 0.0 {
@@ -77,7 +77,7 @@ fn charts(history: &History, overviews: &[Overview]) -> Markup {
     }
 }
 
-fn nodes(Report { view, health, .. }: &Report, problems: &[ClusterProblem]) -> Markup {
+fn nodes(Report { view, health, .. }: &Report, problems: &[ClusterProblem]) -> Html {
     let mut leads = BTreeMap::<u64, u64>::new();
     let mut replicas = BTreeMap::<u64, u64>::new();
     for group in &health.groups {
@@ -128,7 +128,7 @@ pub(super) fn duty(duty: &str) -> &str {
     }
 }
 
-pub(super) fn disk_free(member: &MemberView) -> Markup {
+pub(super) fn disk_free(member: &MemberView) -> Html {
     let Some(status) = member.status.as_ref().filter(|status| status.disk_bytes > 0) else { return unknown() };
     let free = size(status.disk_free_bytes);
     if status.is_disk_almost_full() {
@@ -138,7 +138,7 @@ pub(super) fn disk_free(member: &MemberView) -> Markup {
     }
 }
 
-pub(super) fn node_state(member: &MemberView, problems: &[ClusterProblem]) -> Markup {
+pub(super) fn node_state(member: &MemberView, problems: &[ClusterProblem]) -> Html {
     let worst = problems.iter().find(|problem| problem.object.kind == "node" && problem.object.name == member.name);
     match (member.up, member.ready, &member.status) {
         (false, ..) => state(Tone::Bad, "down"),
@@ -150,7 +150,7 @@ pub(super) fn node_state(member: &MemberView, problems: &[ClusterProblem]) -> Ma
 
 /// Renders a form that transfers the leadership of this node's groups. A node can't do that for the groups of another
 /// one.
-fn step_down(view: &ClusterView) -> Markup {
+fn step_down(view: &ClusterView) -> Html {
     let this = Nodes(view).name(view.seen_by);
     let others = view.members.iter().any(|member| member.up && member.role == "core" && member.id != view.seen_by);
     html! {

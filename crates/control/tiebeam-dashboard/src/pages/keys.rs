@@ -1,6 +1,6 @@
 //! Keys by prefix, like files in folders, and one key with its value.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use tiebeam_admin::{GuardedKeys, Problem};
 use tiebeam_api::MASK;
 use tiebeam_kv_client::{Compare, Keys, Op, Pair, Revision, Txn, TxnReply};
@@ -110,7 +110,7 @@ fn render(address: &Address, prefix: &str, listing: &Listing) -> View {
     View::new("keys", "Keys").part("filter", filter(prefix)).part("keys", content)
 }
 
-fn filter(prefix: &str) -> Markup {
+fn filter(prefix: &str) -> Html {
     html! {
         form.filter {
             label { "Key begins with" input type="search" name="prefix" value=(prefix); }
@@ -120,7 +120,7 @@ fn filter(prefix: &str) -> Markup {
 }
 
 /// Links to the folders above a prefix.
-fn path(prefix: &str) -> Markup {
+fn path(prefix: &str) -> Html {
     let folders = prefix.match_indices(SEPARATOR).map(|(at, _)| &prefix[..=at]);
     let name =
         |folder: &str| folder.trim_end_matches(SEPARATOR).rsplit(SEPARATOR).next().unwrap_or_default().to_owned();
@@ -132,7 +132,7 @@ fn path(prefix: &str) -> Markup {
     }
 }
 
-fn row(address: &Address, prefix: &str, row: &Row) -> Markup {
+fn row(address: &Address, prefix: &str, row: &Row) -> Html {
     let name = |key: &str| key.strip_prefix(prefix).unwrap_or(key).to_owned();
     html! {
         @match row {
@@ -157,7 +157,7 @@ fn shown_value<'a>(address: &Address, pair: &'a Pair) -> &'a [u8] {
     &pair.value
 }
 
-fn preview(value: &[u8]) -> Markup {
+fn preview(value: &[u8]) -> Html {
     match std::str::from_utf8(value) {
         Ok(text) => html! { (excerpt(text)) },
         Err(_) => html! { span.soft { "binary" } },

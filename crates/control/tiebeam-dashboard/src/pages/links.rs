@@ -1,6 +1,6 @@
 //! The matrix of the links between nodes.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use tiebeam_api::links::{LinkMatrix, LinkStatus, LinkView};
 
 use crate::elements::{Tone, state, unknown};
@@ -24,7 +24,7 @@ pub(super) fn view(matrix: &LinkMatrix) -> View {
     View::new("links", "Links").part("links", content)
 }
 
-fn cell(link: &LinkView) -> Markup {
+fn cell(link: &LinkView) -> Html {
     let tone = match link.state {
         LinkStatus::Direct if link.is_lossy => Tone::Warning,
         LinkStatus::Direct => Tone::Good,

@@ -1,7 +1,7 @@
 //! One node: its state, its use of the machine, and the deployments on it.
 
 use futures::future::join3;
-use maud::{Markup, html};
+use maud::{Html, html};
 use tiebeam_api::operations::ListHosts;
 use tiebeam_api::{MemberView, MetricFunction, MetricQuery};
 
@@ -36,7 +36,7 @@ pub(super) async fn view(context: &Context, address: &Address) -> Result<View, P
         .part("deployments", deployments))
 }
 
-fn facts(member: &MemberView) -> Markup {
+fn facts(member: &MemberView) -> Html {
     let started_ms = i64::try_from(member.incarnation).unwrap_or(0).saturating_mul(1000);
     html! {
         dl.facts {
@@ -73,7 +73,7 @@ fn charts(member: &MemberView) -> [Chart; 3] {
     ]
 }
 
-async fn deployments(context: &Context, member: &MemberView) -> Markup {
+async fn deployments(context: &Context, member: &MemberView) -> Html {
     let hosts = match tiebeam_world::timeout(OPTIONAL_TIMEOUT, context.ask(ListHosts::new())).await {
         Ok(Ok(hosts)) => hosts,
         // The program was built without deployments.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use tiebeam_api::{GroupHealth, GroupStatus, ProblemKind};
 
 use crate::elements::{Nodes, Tone, grouped, state, unknown};
@@ -14,7 +14,7 @@ use crate::report::Report;
 const ROWS_MAX: usize = 50;
 
 /// Lists the groups by their use. The lists are folded, and a summary says which need attention.
-pub(super) fn all(report: &Report, overviews: &[Overview]) -> Markup {
+pub(super) fn all(report: &Report, overviews: &[Overview]) -> Html {
     let table = Table::new(report, overviews);
     let groups = &report.health.groups;
     let moving = groups.iter().filter(|group| is_moving(group)).collect();
@@ -60,7 +60,7 @@ impl<'a> Table<'a> {
         self.lists.iter().find(|list| (list.takes)(group))
     }
 
-    fn fold(&self, key: &str, name: &str, mut groups: Vec<&GroupHealth>) -> Markup {
+    fn fold(&self, key: &str, name: &str, mut groups: Vec<&GroupHealth>) -> Html {
         let mut counts: BTreeMap<ProblemKind, u64> = BTreeMap::new();
         for worst in groups.iter().filter_map(|group| group.conditions.first()) {
             *counts.entry(*worst).or_default() += 1;
@@ -88,7 +88,7 @@ impl<'a> Table<'a> {
         }
     }
 
-    fn row(&self, group: &GroupHealth) -> Markup {
+    fn row(&self, group: &GroupHealth) -> Html {
         let page = self.list_of(group).and_then(|list| (list.link)(group));
         html! {
             tr data-key=(group.group) {

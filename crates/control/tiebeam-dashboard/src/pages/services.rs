@@ -1,6 +1,6 @@
 //! Services with their instances.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use tiebeam_api::ClusterView;
 use tiebeam_cluster::services::{Condition, Instance};
 
@@ -40,7 +40,7 @@ fn render(search: &str, members: &ClusterView, services: &[(String, Vec<Instance
     View::new("services", "Services").part("filter", filter).part("services", content)
 }
 
-fn service(members: &ClusterView, name: &str, instances: &[Instance]) -> Markup {
+fn service(members: &ClusterView, name: &str, instances: &[Instance]) -> Html {
     let passing = instances.iter().filter(|instance| instance.details.health.condition == Condition::Passing).count();
     html! {
         h2 { (name) " " span.soft { (passing) " of " (instances.len()) " pass their checks" } }
@@ -53,7 +53,7 @@ fn service(members: &ClusterView, name: &str, instances: &[Instance]) -> Markup 
     }
 }
 
-fn row(members: &ClusterView, instance: &Instance) -> Markup {
+fn row(members: &ClusterView, instance: &Instance) -> Html {
     let details = &instance.details;
     let (tone, word) = match details.health.condition {
         Condition::Passing => (Tone::Good, "passing"),

@@ -1,6 +1,6 @@
 //! The cluster's settings, and the versions of one.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::Value;
 use tiebeam_admin::GuardedKeys;
 use tiebeam_api::MASK;
@@ -31,7 +31,7 @@ pub(super) async fn list(context: &Context, address: &Address) -> Result<View, P
 }
 
 /// Masks the values of secrets unless the user has asked for them, and returns the link that changes this.
-fn mask(address: &Address, settings: &mut [Setting]) -> Markup {
+fn mask(address: &Address, settings: &mut [Setting]) -> Html {
     if !secrets::are_revealed(address) {
         for setting in settings.iter_mut().filter(|setting| GuardedKeys::holds_secret(setting)) {
             setting.value = setting.value.as_ref().map(|_| MASK.into());
@@ -134,7 +134,7 @@ fn render_detail(path: &str, node: Option<&str>, versions: &[Setting]) -> View {
     View::of("settings", path).part("now", now).part("versions", rows)
 }
 
-fn restore_form(action: &str, version: u64) -> Markup {
+fn restore_form(action: &str, version: u64) -> Html {
     html! {
         details data-key="restore" {
             summary { "Restore…" }

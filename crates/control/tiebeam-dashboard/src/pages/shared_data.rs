@@ -1,7 +1,7 @@
 //! The counters, sets and maps of shared data, and one of them with its entries.
 
 use futures::FutureExt as _;
-use maud::{Markup, html};
+use maud::{Html, html};
 use tiebeam_admin::Access;
 use tiebeam_api::Data;
 use tiebeam_api::operations::{
@@ -99,7 +99,7 @@ async fn detail(context: &Context, address: &Address) -> Result<View, PageError>
     Ok(View::of(LIST, name).part("actions", forms(context, kind, name)).part("entries", content))
 }
 
-fn forms(context: &Context, kind: SharedKind, name: &str) -> Markup {
+fn forms(context: &Context, kind: SharedKind, name: &str) -> Html {
     let add = html! {
         @match kind {
             SharedKind::Set => label { "Element" input name="key" required; },
@@ -116,7 +116,7 @@ fn forms(context: &Context, kind: SharedKind, name: &str) -> Markup {
 }
 
 /// Renders the elements of a set, or the keys and values of a map.
-fn entries(context: &Context, address: &Address, rows: &[(String, Option<Data>)]) -> Markup {
+fn entries(context: &Context, address: &Address, rows: &[(String, Option<Data>)]) -> Html {
     let remove = |key: &str| {
         // The address keeps the key as it is. A field would lose its outer blanks, and change its line breaks.
         let mut actions = Actions::new(context, address.with(&[("entry", key)]));
@@ -178,7 +178,7 @@ fn detail_link(kind: SharedKind, name: &str) -> String {
 }
 
 /// Links to the first page, and to the next one if this one is full.
-fn pages_after(address: &Address, rows: usize, last: Option<&str>) -> Markup {
+fn pages_after(address: &Address, rows: usize, last: Option<&str>) -> Html {
     let first = address.get("after").map(|_| address.with(&[("after", "")]));
     let next = last.filter(|_| rows >= ROWS as usize).map(|last| address.with(&[("after", last)]));
     pager(first, next)

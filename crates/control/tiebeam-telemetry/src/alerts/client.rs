@@ -69,7 +69,6 @@ impl Alerts {
     }
 
     /// Returns the firing and pending alerts of all nodes, and names the nodes that didn't answer in time.
-    #[must_use]
     pub fn list(&self) -> BoxFuture<'_, AlertList> {
         Box::pin(async move {
             let requests = self.context.cluster.members().into_iter().map(|member| (member, ())).collect();

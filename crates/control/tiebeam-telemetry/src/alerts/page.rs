@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures::FutureExt as _;
-use maud::{Markup, html};
+use maud::{Html, html};
 use tiebeam_admin::Access;
 use tiebeam_api::operations::{DeleteAlertRule, DisableAlertRule, EnableAlertRule};
 use tiebeam_api::{AlertList, AlertRuleOrigin, AlertRuleView};
@@ -50,14 +50,14 @@ async fn view(alerts: Alerts) -> Result<View, PageError> {
         .part("rules", rule_table(&alerts.rules())))
 }
 
-fn warnings(list: &AlertList) -> Markup {
+fn warnings(list: &AlertList) -> Html {
     html! {
         @for of in &list.unanswered { p { (state(Tone::Warning, "no answer")) " " (of.node) ": " (of.reason) } }
         @for warning in list.warnings.iter().take(ROWS_MAX) { p { (state(Tone::Warning, "incomplete")) " " (warning) } }
     }
 }
 
-fn alert_table(list: &AlertList) -> Markup {
+fn alert_table(list: &AlertList) -> Html {
     let history = html! { a href=(link("timeline", &[("kind", "alert")])) { "The timeline has earlier alerts." } };
     if list.alerts.is_empty() {
         return empty("No alerts", history);
@@ -81,7 +81,7 @@ fn alert_table(list: &AlertList) -> Markup {
     }
 }
 
-fn rule_table(rules: &[AlertRuleView]) -> Markup {
+fn rule_table(rules: &[AlertRuleView]) -> Html {
     html! {
         h2 { "Rules" }
         p.soft { code { "tiebeam alerts set" } " adds or changes a rule." }
@@ -98,7 +98,7 @@ fn rule_table(rules: &[AlertRuleView]) -> Markup {
     }
 }
 
-fn condition(rule: &AlertRuleView) -> Markup {
+fn condition(rule: &AlertRuleView) -> Html {
     match &rule.error {
         _ if rule.disabled => state(Tone::Neutral, "disabled"),
         Some(error) => html! { (state(Tone::Bad, "invalid")) div.soft { (error) } },
@@ -134,7 +134,7 @@ async fn detail(alerts: Alerts, context: &Context, address: &Address) -> Result<
         .part("alerts", html! { h2 { "Alerts" } (warnings(&list)) (alert_table(&list)) }))
 }
 
-fn actions(context: &Context, rule: &AlertRuleView) -> Markup {
+fn actions(context: &Context, rule: &AlertRuleView) -> Html {
     let mut actions = Actions::new(context, link("alert-rule", &[("name", &rule.name)]));
     if rule.disabled {
         actions.offer::<EnableAlertRule>("enable", "Enable", html! { button.main { "Enable this rule" } });

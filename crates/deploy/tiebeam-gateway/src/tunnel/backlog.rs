@@ -48,7 +48,7 @@ impl Backlog {
 
     pub(super) fn on_report(&self, bytes: u32) {
         let subtract = |under_way: usize| Some(under_way.saturating_sub(bytes as usize));
-        let _ = self.under_way.fetch_update(Ordering::Relaxed, Ordering::Relaxed, subtract);
+        let _ = self.under_way.try_update(Ordering::Relaxed, Ordering::Relaxed, subtract);
         self.changed.notify_waiters();
     }
 

@@ -1,6 +1,6 @@
 //! The versions on the page of a deployment, each with its changes.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::{Value, json};
 use tiebeam_api::deployment::{DeploymentDetails, DeploymentView};
 use tiebeam_dashboard::elements::{Tone, state, time};
@@ -11,7 +11,7 @@ use tiebeam_deployments::Version;
 const HASH_DIGITS: usize = 12;
 
 /// Lists the versions. `stored` has them with their specs, the oldest first; none if the user may not read specs.
-pub(super) fn table(details: &DeploymentDetails, stored: Option<&[Version]>) -> Markup {
+pub(super) fn table(details: &DeploymentDetails, stored: Option<&[Version]>) -> Html {
     html! {
         h2 { "Versions" }
         div.scroll { table {
@@ -30,7 +30,7 @@ pub(super) fn table(details: &DeploymentDetails, stored: Option<&[Version]>) -> 
     }
 }
 
-fn mark(deployment: &DeploymentView, number: u64) -> Markup {
+fn mark(deployment: &DeploymentView, number: u64) -> Html {
     if deployment.rolled_back.as_ref().is_some_and(|failed| failed.version == number) {
         return state(Tone::Bad, "failed");
     }
@@ -38,7 +38,7 @@ fn mark(deployment: &DeploymentView, number: u64) -> Markup {
 }
 
 /// Compares a version with the stored one before it.
-fn changes(stored: &[Version], number: u64) -> Markup {
+fn changes(stored: &[Version], number: u64) -> Html {
     let Some([before, version]) = stored.windows(2).find(|pair| pair[1].number == number) else {
         return html! { span.soft { @if number == 1 { "The first version" } @else { "The earlier versions aren't kept" } } };
     };

@@ -125,8 +125,8 @@ async fn call(node_ctx: NodeContext, records: Arc<Mutex<Records>>) {
 
 /// Reads one of the numbers in a body.
 fn word(body: &[u8], index: usize) -> u64 {
-    let word = body.chunks_exact(8).nth(index).and_then(|word| word.try_into().ok());
-    word.map_or(0, u64::from_be_bytes)
+    let (words, _) = body.as_chunks();
+    words.get(index).copied().map_or(0, u64::from_be_bytes)
 }
 
 /// Handles requests in the way in which the actor handles calls.

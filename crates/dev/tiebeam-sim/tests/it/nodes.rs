@@ -44,7 +44,7 @@ fn callers(answers: &Arc<Mutex<Vec<String>>>) -> Work {
         let answers = Arc::clone(&answers);
         async move {
             node_ctx.system.starter().named("doubler").spawn::<Doubler>(()).await.unwrap();
-            for number in 1.. {
+            for number in 1..=u64::MAX {
                 tiebeam_world::sleep(Duration::from_secs(1)).await;
                 for other in node_ctx.nodes.iter().filter(|other| **other != node_ctx.node()) {
                     let doubler = node_ctx.system.named::<Doubler>(*other, "doubler");

@@ -5,7 +5,7 @@ use quote::{ToTokens, quote, quote_spanned};
 use syn::{Attribute, Error, Generics, Ident, Result, ReturnType, Signature, Type};
 
 use crate::actor::name_of;
-use crate::message::spanned_at;
+use crate::message::{may_not_await, spanned_at};
 use crate::method::check_receiver;
 use crate::signature::{self, Parameter};
 
@@ -183,6 +183,7 @@ impl Hooks {
     /// Generates a `Handler` for each `#[info]` method for another type than `Info`.
     pub(super) fn handlers(&self, actor: &Type, generics: &Generics) -> TokenStream {
         let (parameters, _, clause) = generics.split_for_impl();
+        let may_not_await = may_not_await();
         let handlers = self.receivers.iter().map(|Receiver { hook, message, cfgs }| {
             let span = hook.span();
             let call = hook.call(Some(quote_spanned!(span=> self)), &Ident::new("message", span));
@@ -192,6 +193,7 @@ impl Hooks {
                 impl #parameters ::tiebeam::Handler<#message> for #actor #clause {
                     type Reply = ();
 
+                    #may_not_await
                     async fn handle(&mut self, message: #message, ctx: &mut ::tiebeam::Ctx<Self>) {
                         let _ = &ctx;
                         #call
@@ -218,6 +220,7 @@ impl Hooks {
 
     /// Generates the methods of `impl Actor`, except for `table`.
     pub(super) fn expand(&self) -> TokenStream {
+        let may_not_await = may_not_await();
         let init = self.init.as_ref().map(|Init { hook, args, outcome }| {
             let span = hook.span();
             let call = hook.call(None, &Ident::new("args", span));
@@ -228,6 +231,7 @@ impl Hooks {
             quote_spanned! {span=>
                 type Args = #args;
 
+                #may_not_await
                 async fn init(
                     args: #args,
                     ctx: &mut ::tiebeam::Ctx<Self>,
@@ -242,6 +246,7 @@ impl Hooks {
             let span = hook.span();
             let call = hook.call(Some(quote_spanned!(span=> self)), &Ident::new("info", span));
             quote_spanned! {span=>
+                #may_not_await
                 async fn info(&mut self, info: ::tiebeam::Info, ctx: &mut ::tiebeam::Ctx<Self>) {
                     let _ = &ctx;
                     #call;
@@ -253,6 +258,7 @@ impl Hooks {
             let span = hook.span();
             let call = hook.call(Some(quote_spanned!(span=> self)), &Ident::new("reason", span));
             quote_spanned! {span=>
+                #may_not_await
                 async fn terminate(&mut self, reason: &::tiebeam::ExitReason, ctx: &mut ::tiebeam::Ctx<Self>) {
                     let _ = (reason, &ctx);
                     #call;

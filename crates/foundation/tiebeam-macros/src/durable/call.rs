@@ -4,7 +4,9 @@ use proc_macro2::{Span, TokenStream};
 use quote::{quote, quote_spanned};
 use syn::ext::IdentExt;
 use syn::spanned::Spanned;
-use syn::{Attribute, Error, Expr, ExprLit, FnArg, Ident, ImplItemFn, Lit, Meta, Pat, Result, ReturnType, Type};
+use syn::{
+    Attribute, Error, Expr, ExprLit, FnArg, Ident, ImplItemFn, Lit, Meta, Pat, ReceiverKind, Result, ReturnType, Type,
+};
 
 use super::schema;
 use crate::signature::{check_plain, check_sendable, is_named, resolve_self};
@@ -54,7 +56,8 @@ impl Call {
             let message = "a durable call can't be async, since it is one commit; start a workflow for slow work";
             return Err(Error::new_spanned(keyword, message));
         }
-        let Some(receiver) = signature.receiver().filter(|receiver| receiver.reference.is_some()) else {
+        let Some(ReceiverKind::Reference(_, _, mutability)) = signature.receiver().map(|receiver| &receiver.kind)
+        else {
             return Err(Error::new_spanned(&signature.ident, "a call takes `&mut self` or `&self`"));
         };
 
@@ -88,7 +91,7 @@ impl Call {
             |name| function.attrs.iter().filter(|attribute| attribute.path().is_ident(name)).cloned().collect();
         Ok(Self {
             name: signature.ident.clone(),
-            changes_self: receiver.mutability.is_some(),
+            changes_self: mutability.is_some(),
             changes_tx,
             is_public,
             parameters,

@@ -3,7 +3,7 @@
 
 use proc_macro2::TokenStream;
 use quote::{ToTokens, format_ident, quote, quote_spanned};
-use syn::{Error, FnArg, Generics, ItemTrait, Result, TraitItem, TraitItemFn, Type};
+use syn::{Error, FnArg, Generics, ItemTrait, ReceiverKind, Result, TraitItem, TraitItemFn, Type};
 
 use super::method_hash;
 use crate::actor::table_entry;
@@ -111,7 +111,7 @@ fn read(function: &mut TraitItemFn, ty: &Type) -> Result<Method> {
         return Err(Error::new_spanned(keyword, message));
     }
     if let Some(FnArg::Receiver(receiver)) = signature.inputs.first()
-        && receiver.mutability.is_some()
+        && matches!(receiver.kind, ReceiverKind::Reference(_, _, Some(_)))
     {
         let message = format!("`{name}` is called on a shared address; take `&self`");
         return Err(Error::new_spanned(receiver, message));

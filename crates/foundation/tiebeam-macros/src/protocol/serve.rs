@@ -12,7 +12,7 @@ use crate::method::{Kind, Method, ReplyMode, take_marker};
 
 /// Lets an actor serve a protocol. The methods become inherent methods, which the generated handlers call.
 pub(super) fn expand(mut block: ItemImpl) -> Result<TokenStream> {
-    let Some((_, protocol, _)) = block.trait_.take() else {
+    let Some((protocol, _)) = block.trait_.take() else {
         let message = "`#[protocol]` belongs on `impl Protocol for Actor`; \
                        for the actor's inherent `impl` block use `#[tiebeam::actor]`";
         return Err(Error::new_spanned(&block.self_ty, message));

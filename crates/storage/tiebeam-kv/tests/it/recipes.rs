@@ -62,7 +62,7 @@ async fn snapshot_shows_a_single_revision() {
 
     let kv = store.new_handle();
     let writer = tiebeam_world::spawn("test.write", async move {
-        for value in 1.. {
+        for value in 1..=u64::MAX {
             kv.txn(&write(value)).await.unwrap();
         }
     })

@@ -96,7 +96,7 @@ impl MemoryFile {
         let before = length(chunks);
         let bytes = usize::try_from(len).map_err(io::Error::other)?;
         let take = |free: u64| (free + before).checked_sub(len);
-        self.free_bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take).or(Err(io::ErrorKind::StorageFull))?;
+        self.free_bytes.try_update(Ordering::Relaxed, Ordering::Relaxed, take).or(Err(io::ErrorKind::StorageFull))?;
         chunks.resize_with(bytes.div_ceil(CHUNK_BYTES), Vec::new);
         for (number, chunk) in chunks.iter_mut().enumerate().skip(before.min(len) as usize / CHUNK_BYTES) {
             let size = CHUNK_BYTES.min(bytes - number * CHUNK_BYTES);

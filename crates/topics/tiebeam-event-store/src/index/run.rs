@@ -144,7 +144,8 @@ pub(super) fn select_in_file(file: &dyn DiskFile, filter: &Filter) -> io::Result
         let start = bucket.checked_sub(1).map_or(0, |before| header.buckets[before].0);
         let [at, size] = [start, end.saturating_sub(start)].map(|count| count as usize * POSTING_BYTES);
         let postings = read_checked(file, 8 + length + at, size, checksum)?;
-        let found = postings.chunks_exact(POSTING_BYTES).filter(|posting| posting[..4] == term.to_le_bytes());
+        let (postings, _) = postings.as_chunks::<POSTING_BYTES>();
+        let found = postings.iter().filter(|posting| posting[..4] == term.to_le_bytes());
         Ok(found.map(|posting| posting[4]).collect())
     })
 }

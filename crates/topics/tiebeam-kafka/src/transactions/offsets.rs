@@ -59,7 +59,7 @@ impl Broker {
         let caller = Caller {
             member: &request.member_id,
             instance: request.group_instance_id.as_deref(),
-            generation: request.generation_id,
+            generation: request.generation_id_or_member_epoch,
         };
         self.check_committer(group, caller, Commit::InTransaction).await?;
 

@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use tiebeam_dashboard::elements::{Tone, count, grouped, pager, parse_time, state, unknown};
 use tiebeam_dashboard::{Address, Context, Done, Fields, PageError, View, link};
 use tiebeam_topics::loss::Reader;
@@ -59,7 +59,7 @@ pub(super) async fn detail(topics: Topics, context: &Context, address: &Address)
         .part("partitions", table(address, name, partitions)?))
 }
 
-fn losses(answer: Option<&Losses>) -> Markup {
+fn losses(answer: Option<&Losses>) -> Html {
     let lost = answer.map(|answer| answer.found.as_slice()).unwrap_or_default();
     let is_complete = answer.is_some_and(|answer| answer.is_complete);
     html! {
@@ -69,7 +69,7 @@ fn losses(answer: Option<&Losses>) -> Markup {
     }
 }
 
-fn facts(topic: &str, name: &str, partitions: &[Partition<'_>], members: Option<&[String]>) -> Markup {
+fn facts(topic: &str, name: &str, partitions: &[Partition<'_>], members: Option<&[String]>) -> Html {
     let lag: u64 = partitions.iter().filter_map(|partition| partition.lag_of(name)).sum();
     html! {
         dl.facts {
@@ -87,7 +87,7 @@ fn facts(topic: &str, name: &str, partitions: &[Partition<'_>], members: Option<
     }
 }
 
-fn reset_form(topic: &str, name: &str) -> Markup {
+fn reset_form(topic: &str, name: &str) -> Html {
     html! {
         div.actions { details data-key="reset" {
             summary { "Reset offsets…" }
@@ -103,7 +103,7 @@ fn reset_form(topic: &str, name: &str) -> Markup {
     }
 }
 
-fn table(address: &Address, name: &str, mut partitions: Vec<Partition<'_>>) -> Result<Markup, PageError> {
+fn table(address: &Address, name: &str, mut partitions: Vec<Partition<'_>>) -> Result<Html, PageError> {
     partitions.sort_by_cached_key(|partition| partition.lag_of(name).map(Reverse));
     let skipped = address.number::<usize>("skip")?.unwrap_or(0).min(partitions.len());
     let end = (skipped + ROWS_MAX).min(partitions.len());

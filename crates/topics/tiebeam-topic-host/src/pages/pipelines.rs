@@ -2,7 +2,7 @@
 
 mod stages;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use tiebeam_api::{PipelineView, StageView};
 use tiebeam_dashboard::elements::{Tone, count, duration, empty, state};
 use tiebeam_dashboard::{Context, View};
@@ -35,7 +35,7 @@ fn render(node: &str, pipelines: &[PipelineView]) -> View {
     View::new("pipelines", "Pipelines").part("pipelines", content)
 }
 
-fn row(stage: &StageView) -> Markup {
+fn row(stage: &StageView) -> Html {
     let is_finished = stage.workers > 0 && stage.finished >= stage.workers as u64;
     // Events wait at a stage that is slower than the stages before it.
     let (tone, word) = match (is_finished, stage.waiting) {

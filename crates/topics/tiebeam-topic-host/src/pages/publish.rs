@@ -1,6 +1,6 @@
 //! Publishes one record from a form.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use tiebeam_api::GroupHealth;
 use tiebeam_dashboard::{Address, Context, Done, Fields, PageError, link};
 use tiebeam_topics::batch::Record;
@@ -11,7 +11,7 @@ use super::partition::{Partition, partitions_of, select};
 use super::records::record_link;
 use super::topics::{find, topic_error};
 
-pub(super) fn form(topic: &str) -> Markup {
+pub(super) fn form(topic: &str) -> Html {
     html! {
         div.actions { details data-key="add" {
             summary { "Publish a record…" }

@@ -1,7 +1,7 @@
 //! All queues, and one queue with its jobs in each partition.
 
 use futures::FutureExt as _;
-use maud::{Markup, html};
+use maud::{Html, html};
 use tiebeam_admin::Access;
 use tiebeam_api::operations::{CreateQueue, DeleteQueue, DiscardQueueDeadLetters, GetQueue, ListQueues, RedriveQueue};
 use tiebeam_api::{JobCountsView, QueueChange, QueueView};
@@ -31,7 +31,7 @@ async fn list(context: &Context, address: &Address) -> Result<View, PageError> {
 }
 
 /// Lists the queues of a topic for its page; nothing if it has none.
-pub(super) async fn of_topic(context: &Context, topic: &str) -> Markup {
+pub(super) async fn of_topic(context: &Context, topic: &str) -> Html {
     match tiebeam_world::timeout(OPTIONAL_TIMEOUT, context.ask(ListQueues::new().topic(topic))).await {
         Ok(Ok(queues)) => html! { @if !queues.is_empty() { h2 { "Queues" } (table(&queues)) } },
         _ => html! { h2 { "Queues" } p.soft { "The queues of this topic are unknown now." } },
@@ -109,28 +109,28 @@ fn condition(queue: &QueueView) -> (Tone, &'static str) {
     }
 }
 
-fn status(queue: &QueueView) -> Markup {
+fn status(queue: &QueueView) -> Html {
     let (tone, word) = condition(queue);
     html! { (state(tone, word)) (lost(&queue.lost)) }
 }
 
-fn age(ms: Option<u64>) -> Markup {
+fn age(ms: Option<u64>) -> Html {
     ms.map_or_else(unknown, |ms| html! { (duration(ms.cast_signed())) })
 }
 
-fn job_headings() -> Markup {
+fn job_headings() -> Html {
     html! { th.n { "Waiting" } th.n { "Leased" } th.n { "Delayed" } th.n { "Oldest job" } }
 }
 
-fn job_cells(jobs: &JobCountsView, oldest_age_ms: Option<u64>) -> Markup {
+fn job_cells(jobs: &JobCountsView, oldest_age_ms: Option<u64>) -> Html {
     html! { @for number in [jobs.ready, jobs.leased, jobs.delayed] { td.n { (count(number)) } } td.n { (age(oldest_age_ms)) } }
 }
 
-fn letters(queue: &QueueView) -> Markup {
+fn letters(queue: &QueueView) -> Html {
     dead_letters(Some(queue.jobs.dead_letters), &dead_letter_topic(&queue.topic, &queue.queue))
 }
 
-fn table(queues: &[QueueView]) -> Markup {
+fn table(queues: &[QueueView]) -> Html {
     if queues.is_empty() {
         return empty(
             "No queues",
@@ -152,7 +152,7 @@ fn table(queues: &[QueueView]) -> Markup {
     }
 }
 
-fn facts(queue: &QueueView) -> Markup {
+fn facts(queue: &QueueView) -> Html {
     let jobs = &queue.jobs;
     let totals = [
         ("waiting", jobs.ready),
@@ -175,7 +175,7 @@ fn facts(queue: &QueueView) -> Markup {
     }
 }
 
-fn actions(context: &Context, queue: &QueueView) -> Markup {
+fn actions(context: &Context, queue: &QueueView) -> Html {
     let mut actions = Actions::new(context, queue_link(&queue.topic, &queue.queue));
     let change = html! {
         label { "Lease, such as 30s" input name="lease" placeholder="unchanged"; }
@@ -194,7 +194,7 @@ fn actions(context: &Context, queue: &QueueView) -> Markup {
     actions.render()
 }
 
-fn partitions(queue: &QueueView) -> Markup {
+fn partitions(queue: &QueueView) -> Html {
     html! {
         h2 { "Partitions" }
         div.scroll { table.narrow {

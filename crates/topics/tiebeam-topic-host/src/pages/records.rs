@@ -1,6 +1,6 @@
 //! Shows the records of a topic.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use tiebeam_admin::Problem;
 use tiebeam_dashboard::elements::{data, empty, excerpt, grouped, pager, time, unknown};
 use tiebeam_dashboard::{Address, Done, PageError, link};
@@ -127,7 +127,7 @@ pub(super) fn read_error(error: &ReadError) -> PageError {
 }
 
 /// Renders the filter form and a list of records, or a single record if the address has the parameter `one`.
-pub(super) fn render(address: &Address, Records { page, left_out }: &Records) -> Markup {
+pub(super) fn render(address: &Address, Records { page, left_out }: &Records) -> Html {
     let topic = address.get("name").unwrap_or_default();
     let is_single = address.get("one").is_some();
     // Only a list that begins at an offset has a pager. An empty value removes a parameter from a link.
@@ -174,7 +174,7 @@ pub(super) fn record_link(topic: &str, partition: u32, offset: Offset) -> String
     link("topic", &[("name", topic), ("partition", &partition), ("from", &offset), ("one", "yes")])
 }
 
-pub(super) fn table(rows: &[Markup]) -> Markup {
+pub(super) fn table(rows: &[Html]) -> Html {
     html! {
         div.scroll { table {
             thead { tr { th.n { "Partition" } th.n { "Offset" } th { "Time" } th { "Key" } th.wide { "Value" } } }
@@ -183,7 +183,7 @@ pub(super) fn table(rows: &[Markup]) -> Markup {
     }
 }
 
-pub(super) fn row(topic: &str, partition: u32, record: &Record) -> Markup {
+pub(super) fn row(topic: &str, partition: u32, record: &Record) -> Html {
     let one = record_link(topic, partition, record.offset);
     html! {
         tr data-key={ (partition) ":" (record.offset.get()) } {
@@ -210,7 +210,7 @@ pub(super) fn row(topic: &str, partition: u32, record: &Record) -> Markup {
 }
 
 /// Shows all of a record.
-fn single(address: &Address, partition: u32, record: &Record) -> Markup {
+fn single(address: &Address, partition: u32, record: &Record) -> Html {
     html! {
         dl.facts {
             dt { "Partition" } dd { (partition) }
@@ -227,7 +227,7 @@ fn single(address: &Address, partition: u32, record: &Record) -> Markup {
 }
 
 /// Shows a value in a list: text as it is, since indented JSON would make rows tall.
-fn line(value: &[u8]) -> Markup {
+fn line(value: &[u8]) -> Html {
     match std::str::from_utf8(value) {
         Ok(text) => html! { code { (text) } },
         Err(_) => data(value),
@@ -246,7 +246,7 @@ fn text<'a>(headers: &'a [Header], name: &str) -> Option<&'a str> {
 }
 
 /// Renders why a record is a dead letter, and where it comes from.
-fn failure(headers: &[Header]) -> Markup {
+fn failure(headers: &[Header]) -> Html {
     let Some(topic) = text(headers, ORIGIN_TOPIC_HEADER) else { return html! {} };
     let header = |name| text(headers, name).unwrap_or("?");
     html! {
@@ -257,7 +257,7 @@ fn failure(headers: &[Header]) -> Markup {
 }
 
 /// A form that publishes a dead letter where it came from.
-fn publish_again(address: &Address, headers: &[Header]) -> Markup {
+fn publish_again(address: &Address, headers: &[Header]) -> Html {
     let Some(origin) = text(headers, ORIGIN_TOPIC_HEADER) else { return html! {} };
     html! {
         div.actions { details data-key="publish" {
@@ -306,7 +306,7 @@ async fn read_one(topics: &Topics, topic: &str, partition: &str, offset: &str) -
     record.ok_or_else(|| PageError::NotFound(format!("topic {topic} has no record {offset} in partition {partition}")))
 }
 
-fn headers(headers: &[Header]) -> Markup {
+fn headers(headers: &[Header]) -> Html {
     html! {
         @if !headers.is_empty() {
             h3 { "Headers" }

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use tiebeam_dashboard::elements::{grouped, parse_time};
 use tiebeam_dashboard::{Address, Context, PageError, View, link};
 use tiebeam_topics::batch::Record;
@@ -40,7 +40,7 @@ const READ_RECORDS_MAX: usize = 20_000;
 const FAILURES_MAX: usize = 10;
 
 /// Renders the search form, with the values of `address`.
-pub(super) fn form(topic: &str, address: &Address) -> Markup {
+pub(super) fn form(topic: &str, address: &Address) -> Html {
     let value = |name: &str| address.get(name).unwrap_or_default();
     html! {
         form.filter action="records" {
@@ -138,7 +138,7 @@ struct Search<'a> {
     filter: Filter,
     began: Instant,
     /// The matches as rows. A record itself would keep its whole batch in memory.
-    rows: Vec<Markup>,
+    rows: Vec<Html>,
     records: u64,
     bytes: usize,
     /// Where partitions can't be read, and why.
@@ -224,7 +224,7 @@ impl<'a> Search<'a> {
         self.rows.len() >= MATCHES_MAX || self.records >= RECORDS_MAX || self.bytes >= BYTES_MAX
     }
 
-    fn render(&self, address: &Address) -> Markup {
+    fn render(&self, address: &Address) -> Html {
         let resume = |at: &Position| format!("{}:{}", at.partition, at.offset);
         let again = |at: &Position| address.with(&[("partition", &at.partition.to_string()), ("resume", &resume(at))]);
         let partitions = self.topic.partitions.len() as u32;

@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 
 use futures::FutureExt as _;
-use maud::{Markup, html};
+use maud::{Html, html};
 use tiebeam_api::problems::{Area, ClusterProblem};
 use tiebeam_dashboard::elements::{Nodes, Tone, count, grouped, pager, size, tile, unknown};
 use tiebeam_dashboard::report::Report;
@@ -65,7 +65,7 @@ fn is_of_records(problem: &ClusterProblem, topic: &str) -> bool {
         && problem.object.name.split('/').next() == Some(topic)
 }
 
-fn totals(name: &str, report: &Report) -> Markup {
+fn totals(name: &str, report: &Report) -> Html {
     let topic = report.health.topics.iter().find(|topic| topic.topic == name);
     html! {
         ul.tiles aria-label="Totals" {
@@ -76,7 +76,7 @@ fn totals(name: &str, report: &Report) -> Markup {
     }
 }
 
-fn groups(topic: &str, report: &Report, partitions: &[Partition<'_>], members: Option<&Members>) -> Markup {
+fn groups(topic: &str, report: &Report, partitions: &[Partition<'_>], members: Option<&Members>) -> Html {
     let reported: Vec<_> = partitions.iter().filter_map(|partition| partition.status).collect();
     let mut lags = lags(&reported, &report.open_records);
     let kept: u64 = reported.iter().map(|status| status.end_offset.saturating_sub(status.start_offset)).sum();
@@ -110,7 +110,7 @@ fn groups(topic: &str, report: &Report, partitions: &[Partition<'_>], members: O
 }
 
 /// Lists a page of partitions. Those with problems come first.
-fn partitions_table(address: &Address, nodes: Nodes<'_>, partitions: &[Partition<'_>]) -> Result<Markup, PageError> {
+fn partitions_table(address: &Address, nodes: Nodes<'_>, partitions: &[Partition<'_>]) -> Result<Html, PageError> {
     let mut sorted = partitions.to_vec();
     sorted.sort_by_key(|partition| {
         let worst = partition.health.and_then(|health| health.conditions.first().copied());
@@ -138,7 +138,7 @@ fn partitions_table(address: &Address, nodes: Nodes<'_>, partitions: &[Partition
     })
 }
 
-fn settings(config: &TopicConfig) -> Markup {
+fn settings(config: &TopicConfig) -> Html {
     html! {
         h2 { "Settings" }
         div.scroll { table {

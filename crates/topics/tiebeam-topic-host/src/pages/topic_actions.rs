@@ -2,14 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::Value;
 use tiebeam_api::operations::{AlterTopicSettings, DeleteTopic};
 use tiebeam_dashboard::elements::choice;
 use tiebeam_dashboard::{Actions, Address, Context, Done, Fields, PageError, link, resource};
 use tiebeam_topics::settings::SETTINGS;
 
-pub(super) fn forms(context: &Context, topic: &str) -> Markup {
+pub(super) fn forms(context: &Context, topic: &str) -> Html {
     let mut actions = Actions::new(context, link("topic", &[("name", topic)]));
     let names: Vec<&str> = SETTINGS.iter().map(|setting| setting.name).collect();
     let set = html! {

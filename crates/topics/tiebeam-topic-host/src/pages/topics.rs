@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use tiebeam_api::{PartitionStatus, TopicHealth};
 use tiebeam_dashboard::elements::{Tone, decimal, duration, empty, grouped, pager, size, state, unknown};
 use tiebeam_dashboard::report::Report;
@@ -133,7 +133,7 @@ fn render(address: &Address, catalog: Option<&[TopicMeta]>, report: &Report, rat
     View::new("topics", "Topics").part("filter", filter).part("topics", content)
 }
 
-fn row(name: &str, topic: &Row<'_>, report: &Report, rate: Option<f64>) -> Markup {
+fn row(name: &str, topic: &Row<'_>, report: &Report, rate: Option<f64>) -> Html {
     let mut lags: Vec<_> = lags(&topic.partitions, &report.open_records).into_iter().collect();
     lags.sort_by_key(|(_, lag)| Reverse(*lag));
     let is_partial = topic.health.is_some_and(|health| health.reported_partitions < health.partitions);
@@ -167,7 +167,7 @@ pub(super) fn sum(topic: Option<&TopicHealth>, write: impl Fn(&TopicHealth) -> S
 }
 
 /// Links to a consumer group.
-pub(super) fn group_link(topic: &str, group: &str) -> Markup {
+pub(super) fn group_link(topic: &str, group: &str) -> Html {
     html! { a.key href=(link("group", &[("topic", topic), ("name", group)])) title=(group) { (group) } }
 }
 

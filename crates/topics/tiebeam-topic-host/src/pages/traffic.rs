@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use tiebeam_dashboard::chart::{self, Line};
 use tiebeam_dashboard::elements::Tone;
 use tiebeam_dashboard::history::History;
@@ -80,12 +80,12 @@ pub(super) fn rates(history: &History) -> Arc<BTreeMap<String, f64>> {
 }
 
 /// Draws the new records of all topics, and the lag of their consumers.
-pub(super) fn total_charts(history: &History) -> Markup {
+pub(super) fn total_charts(history: &History) -> Html {
     charts(history.points(RATE), history.points(LAG))
 }
 
 /// Draws the new records of one topic, and the lag of its consumers.
-pub(super) fn topic_charts(history: &History, topic: &str) -> Markup {
+pub(super) fn topic_charts(history: &History, topic: &str) -> Html {
     let mut rate = Vec::new();
     let mut lag = Vec::new();
     for (age, traffic) in of_topic(history, topic) {
@@ -113,7 +113,7 @@ fn of_topic(history: &History, topic: &str) -> Vec<(Duration, Option<Traffic>)> 
     samples.into_iter().map(|(age, values)| (age, traffic(values))).collect()
 }
 
-fn charts(rate: Vec<(Duration, f64)>, lag: Vec<(Duration, f64)>) -> Markup {
+fn charts(rate: Vec<(Duration, f64)>, lag: Vec<(Duration, f64)>) -> Html {
     html! {
         (chart::draw("New records", &[Line::through("per second", Tone::Busy, rate)]))
         (chart::draw("Lag of consumer groups", &[Line::through("records", Tone::Busy, lag)]))

@@ -305,7 +305,7 @@ fn failure(from: NodeId, reason: &dyn fmt::Display) -> io::Error {
 /// Cuts a batch without records to the `wanted` offsets, because replicas join such batches in different ways.
 fn within(batch: StoredBatch, wanted: &Range<Offset>) -> Option<StoredBatch> {
     let offsets = batch.base.max(wanted.start)..batch.end().min(wanted.end);
-    if batch.is_empty() { StoredBatch::empty(offsets) } else { Some(batch).filter(|_| !offsets.is_empty()) }
+    if batch.is_empty() { StoredBatch::empty(offsets) } else { (!offsets.is_empty()).then_some(batch) }
 }
 
 impl fmt::Debug for Copier {

@@ -189,7 +189,6 @@ impl<T: DeserializeOwned + 'static, E: 'static> IntoFuture for Call<T, E> {
 impl JsonCall {
     /// Sends the call, and returns the reply as the actor has written it.
     #[doc(hidden)]
-    #[must_use]
     pub fn text(self) -> BoxFuture<'static, Result<String, DurableError<Value>>> {
         let response = self.request.send();
         let refused = |json: String| match decode_untyped::<Value>(&json) {

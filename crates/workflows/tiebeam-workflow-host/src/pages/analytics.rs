@@ -1,6 +1,6 @@
 //! Statistics of workflows: totals, success rate, durations, and trends as charts.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use tiebeam_dashboard::elements::{Tone, duration, empty, grouped, tile, time, unknown};
 use tiebeam_dashboard::{PageError, View, link};
 use tiebeam_workflow::Status;
@@ -50,7 +50,7 @@ fn render(sample: &Sample) -> View {
         .part("export", export)
 }
 
-fn totals(sample: &Sample) -> Markup {
+fn totals(sample: &Sample) -> Html {
     let durations = sample.statistics.durations();
     let took = |percent| durations.percentile(percent).map_or_else(|| "–".to_owned(), duration);
     let rate = sample.success_rate().map_or_else(|| "–".to_owned(), |rate| format!("{rate} %"));
@@ -72,7 +72,7 @@ fn totals(sample: &Sample) -> Markup {
 
 /// Draws the ended workflows of each bucket as a stacked bar. `label` is the part of the formatted start time that
 /// names a bucket.
-fn chart(title: &str, buckets: &[Bucket], label: std::ops::Range<usize>) -> Markup {
+fn chart(title: &str, buckets: &[Bucket], label: std::ops::Range<usize>) -> Html {
     let top = buckets.iter().map(|bucket| bucket.counts.completed + bucket.counts.failed).max().unwrap_or(0).max(1);
     let name = |bucket: &Bucket| tiebeam_units::format_timestamp(bucket.start_ms)[label.clone()].to_owned();
     #[expect(clippy::cast_precision_loss, reason = "a pixel is precise enough")]
@@ -113,7 +113,7 @@ fn round(value: f64) -> f64 {
     (value * 10.0).round() / 10.0
 }
 
-fn definitions(sample: &Sample) -> Markup {
+fn definitions(sample: &Sample) -> Html {
     let mut definitions: Vec<_> = sample.statistics.definitions.iter().collect();
     definitions.sort_by_key(|(_, statistics)| std::cmp::Reverse(statistics.total()));
 

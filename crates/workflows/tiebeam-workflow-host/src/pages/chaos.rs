@@ -1,10 +1,10 @@
 //! How workflows end during chaos mode, on its page.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use tiebeam_api::ChaosView;
 use tiebeam_dashboard::elements::{Tone, grouped, tile, time};
 
-pub(super) fn outcomes(view: &ChaosView) -> Markup {
+pub(super) fn outcomes(view: &ChaosView) -> Html {
     let Some(run) = view.run else { return html! {} };
     let rate = view.success_rate.map_or_else(|| "–".to_owned(), |rate| format!("{rate} %"));
     let tone = if view.completed == view.ended { Tone::Neutral } else { Tone::Bad };

@@ -1,6 +1,6 @@
 //! Failures that nobody has resolved: workflows, and records that no consumer could handle.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use tiebeam_api::ClusterView;
 use tiebeam_dashboard::elements::{empty, grouped};
 use tiebeam_dashboard::{Address, Context, Done, Fields, PageError, View, link};
@@ -31,7 +31,7 @@ fn render(address: &Address, instances: &[InstanceDetails], omission: Option<Str
 }
 
 /// Renders the actions for the selected workflows.
-fn bulk_actions() -> Markup {
+fn bulk_actions() -> Html {
     html! {
         div.actions {
             details data-key="retry" { summary { "Retry selected…" } div.form {
@@ -75,7 +75,7 @@ pub(super) async fn change(workflows: Workflows, address: &Address, fields: &Fie
     Ok(Done::new("dead-letters".to_owned(), notice))
 }
 
-fn topics(view: &ClusterView) -> Markup {
+fn topics(view: &ClusterView) -> Html {
     let mut topics: Vec<(&str, u64)> = Vec::new();
     for partition in view.partitions().into_iter().filter(|partition| partition.topic.ends_with(DEAD_LETTERS)) {
         match topics.last_mut().filter(|(topic, _)| *topic == partition.topic) {

@@ -1,6 +1,6 @@
 //! A deployed definition: its graph, its source, and its versions.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use tiebeam_api::operations::RemoveDefinition;
 use tiebeam_dashboard::elements::{copy_button, time};
 use tiebeam_dashboard::{Actions, Address, Context, Done, Fields, PageError, View, link, resource};
@@ -54,7 +54,7 @@ fn render(view: View, definition: &Definition) -> View {
     view.part("facts", facts).part("graph", graph).part("source", source).part("start", start).without_live_updates()
 }
 
-fn start_form(name: &str, version: u32) -> Markup {
+fn start_form(name: &str, version: u32) -> Html {
     let action = link("definition", &[("name", name), ("version", &version.to_string()), ("do", "start")]);
     html! {
         div.actions { details {
@@ -91,7 +91,7 @@ pub(super) async fn change(workflows: Workflows, address: &Address, fields: &Fie
     }
 }
 
-fn versions(name: &str, version: u32) -> Markup {
+fn versions(name: &str, version: u32) -> Html {
     html! {
         @for earlier in (version.saturating_sub(VERSIONS_MAX).max(1)..version).rev() { a href=(definition_link(name, earlier)) { "v" (earlier) } " " }
         a href=(definition_link(name, 0)) { "newest" }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures::FutureExt as _;
-use maud::{Markup, html};
+use maud::{Html, html};
 use tiebeam_admin::Access;
 use tiebeam_api::operations::QueryMetric;
 use tiebeam_dashboard::elements::{count, empty, time, unknown};
@@ -82,7 +82,7 @@ async fn components(workflows: Workflows, context: &Context) -> Result<Vec<Compo
     Ok(components.collect())
 }
 
-fn table(definitions: &[DefinitionSummary], counts: Option<&Counts>) -> Markup {
+fn table(definitions: &[DefinitionSummary], counts: Option<&Counts>) -> Html {
     if definitions.is_empty() {
         return empty(
             "No definitions",

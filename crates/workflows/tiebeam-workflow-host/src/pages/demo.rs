@@ -1,6 +1,6 @@
 //! Starts workflows of the demonstration, and shows the newest of them.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use tiebeam_actor::System;
 use tiebeam_dashboard::elements::{Tone, grouped, tile};
 use tiebeam_dashboard::{Address, Done, Fields, PageError, View, link};
@@ -56,7 +56,7 @@ fn render(progress: Option<Progress>, newest: &[InstanceDetails]) -> View {
         .part("instances", list)
 }
 
-fn progress_tiles(progress: Progress) -> Markup {
+fn progress_tiles(progress: Progress) -> Html {
     let Progress { count, started, failed, .. } = progress;
     let of = link("workflows", &[("definition", DEFINITION)]);
     html! {
@@ -67,7 +67,7 @@ fn progress_tiles(progress: Progress) -> Markup {
     }
 }
 
-fn actions(is_running: bool) -> Markup {
+fn actions(is_running: bool) -> Html {
     html! {
         @if is_running {
             div.actions { form.plain method="post" action="demo?do=stop" { button { "Stop starting workflows" } } }

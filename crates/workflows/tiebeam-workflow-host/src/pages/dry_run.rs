@@ -1,6 +1,6 @@
 //! Shows on the page of an instance what would have followed if one of its tasks had ended differently.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use tiebeam_dashboard::elements::excerpt;
 use tiebeam_dashboard::{Address, PageError};
 use tiebeam_states::definition::StateMachine;
@@ -34,7 +34,7 @@ pub(super) fn render(
     machine: &StateMachine,
     events: &[HistoryEntry],
     answer: &DryRunResult,
-) -> Markup {
+) -> Html {
     let is_end = |entry: &HistoryEntry| {
         let kind = entry.event.as_str();
         let name = &entry.name;
@@ -76,7 +76,7 @@ pub(super) fn render(
     }
 }
 
-fn outcome(machine: &StateMachine, run: &DryRun) -> Markup {
+fn outcome(machine: &StateMachine, run: &DryRun) -> Html {
     let added = &run.history[run.recorded..];
     html! {
         p { "The workflow would be " (workflows::status(run.status))

@@ -1,7 +1,7 @@
 //! Draws the states of a definition as a graph: in layers from top to bottom, with the flows of parallel states and
 //! maps inside of them.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use tiebeam_dashboard::graph_layout::{Edge, Size, compute_layout, round};
 use tiebeam_states::definition::{Flow, State, StateKind, StateMachine};
 
@@ -34,7 +34,7 @@ struct Step<'a> {
 }
 
 /// Draws a definition with the marks of its steps and the path that was taken; none if it has too many states.
-pub(super) fn draw(machine: &StateMachine, progress: &Progress<'_>) -> Option<Markup> {
+pub(super) fn draw(machine: &StateMachine, progress: &Progress<'_>) -> Option<Html> {
     let states: usize = machine.flows().iter().map(|(_, flow)| flow.states.len()).sum();
     if states > STATES_MAX {
         return None;
@@ -97,7 +97,7 @@ fn name(state: &State) -> String {
     }
 }
 
-fn flow(drawing: &Drawing<'_>, progress: &Progress<'_>) -> Markup {
+fn flow(drawing: &Drawing<'_>, progress: &Progress<'_>) -> Html {
     html! {
         @for (edge, ends) in &drawing.edges {
             g.edge.taken[progress.edges.contains(ends)] data-from=(ends.0) data-to=(ends.1) {
@@ -109,7 +109,7 @@ fn flow(drawing: &Drawing<'_>, progress: &Progress<'_>) -> Markup {
     }
 }
 
-fn step(step: &Step<'_>, progress: &Progress<'_>) -> Markup {
+fn step(step: &Step<'_>, progress: &Progress<'_>) -> Html {
     let Step { state, x, y, size, flows } = step;
     let mark = progress.marks.get(&*state.name).map_or("waits", |mark| mark.as_str());
     let text_x = if flows.is_empty() { size.width / 2.0 } else { PADDING };
@@ -144,7 +144,7 @@ mod tests {
     fn svg(definition: &str, marks: &[(&str, Mark)]) -> Option<String> {
         let machine = tiebeam_workflow::parse_definition(definition).expect("it is a definition");
         let progress = Progress { marks: marks.iter().copied().collect(), edges: [("Check", "Each")].into() };
-        draw(&machine, &progress).map(maud::PreEscaped::into_string)
+        draw(&machine, &progress).map(Html::into_string)
     }
 
     /// Fails if a state is missing in the graph, wherever it is nested, or if its mark is only a colour.

@@ -1,13 +1,13 @@
 //! The runs of an instance's distributed maps, and their failed items.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use tiebeam_dashboard::elements::{Tone, excerpt, state};
 use tiebeam_states::execution::{MapRunReport, RunStatus};
 
 /// The maximum number of rows of each table.
 const ROWS_MAX: usize = 100;
 
-pub(super) fn render(runs: &[MapRunReport]) -> Markup {
+pub(super) fn render(runs: &[MapRunReport]) -> Html {
     let tone = |status| match status {
         RunStatus::Running => Tone::Busy,
         RunStatus::Succeeded => Tone::Good,
@@ -50,6 +50,6 @@ pub(super) fn render(runs: &[MapRunReport]) -> Markup {
     }
 }
 
-fn more(rows: usize, command: &str) -> Markup {
+fn more(rows: usize, command: &str) -> Html {
     html! { @if rows > ROWS_MAX { p.soft { "All " (rows) " are printed by " code { "tiebeam workflow " (command) } } } }
 }

@@ -1,6 +1,6 @@
 //! Saved views of the list of workflows: filters with a name, for everybody who uses the cluster.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde::{Deserialize, Serialize};
 use tiebeam_dashboard::{Address, Context, Done, Fields, PageError, link};
 use tiebeam_kv::table::{Row, TableError};
@@ -63,7 +63,7 @@ pub(super) async fn list(context: &Context) -> Result<Vec<SavedView>, TableError
 }
 
 /// Links to the views, with a form that saves the filters of `address` or deletes the view that has them.
-pub(super) fn render(address: &Address, views: &[SavedView]) -> Markup {
+pub(super) fn render(address: &Address, views: &[SavedView]) -> Html {
     let is_filtered = FILTERS.iter().any(|filter| address.get(filter).is_some());
     let shown = views.iter().find(|view| view.is_shown(address));
     let action = |what| address.with(&[("do", what), ("before", ""), ("before_ms", "")]);

@@ -1,6 +1,6 @@
 //! Draws when each attempt of each step ran, and where another node took over.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use tiebeam_dashboard::elements::duration;
 use tiebeam_workflow::HistoryEntry;
 
@@ -21,7 +21,7 @@ const HEADER_HEIGHT: f64 = 22.0;
 /// The maximum number of characters of a step's name beside its bars; the tooltip shows the full name.
 const NAME_MAX: usize = 26;
 
-pub(super) fn draw(events: &[HistoryEntry], effects: &[Effect<'_>]) -> Markup {
+pub(super) fn draw(events: &[HistoryEntry], effects: &[Effect<'_>]) -> Html {
     let steps = attempts(events, effects);
     let times = || events.iter().map(|event| event.at_ms).filter(|at| *at > 0);
     let (Some(start), Some(end)) = (times().min(), times().max()) else { return html! {} };

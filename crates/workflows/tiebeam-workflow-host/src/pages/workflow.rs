@@ -1,6 +1,6 @@
 //! One workflow instance: its input and result, its graph, its attempts, and the possible actions.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::json;
 use tiebeam_api::ClusterView;
 use tiebeam_dashboard::elements::{Nodes, Tone, data, duration, excerpt, pager, state, time, time_of_day, unknown};
@@ -115,7 +115,7 @@ fn render(
         .part("events", events_table(address, history, &effects, at, members)?))
 }
 
-fn facts(details: &InstanceDetails, attributes: &Attributes, waiting: &Waiting) -> Markup {
+fn facts(details: &InstanceDetails, attributes: &Attributes, waiting: &Waiting) -> Html {
     let view = &details.view;
     html! {
         @if !view.error.is_empty() { p.problem { (view.error) } }
@@ -149,7 +149,7 @@ fn describe(cause: &WaitCause) -> String {
 
 /// Renders a form for each action that is possible in this status. A form has to be opened first, which protects from a
 /// wrong click.
-fn actions(details: &InstanceDetails, pending: &[Step<'_>]) -> Markup {
+fn actions(details: &InstanceDetails, pending: &[Step<'_>]) -> Html {
     let status = details.view.status;
     let to = |action: &str| link("workflow", &[("id", &details.view.id), ("do", action)]);
     let is_dead_letter = matches!(status, Status::Stuck | Status::Failed);
@@ -189,7 +189,7 @@ fn actions(details: &InstanceDetails, pending: &[Step<'_>]) -> Markup {
 }
 
 /// Renders the events that the script needs for a replay.
-fn replay_events(events: &[HistoryEntry], effects: &[Effect<'_>]) -> Markup {
+fn replay_events(events: &[HistoryEntry], effects: &[Effect<'_>]) -> Html {
     let event = |(event, effect): (&HistoryEntry, &Effect<'_>)| {
         let marks: Vec<_> = effect.marks.iter().map(|(name, mark)| (name, mark.as_str())).collect();
         json!([event.at_ms, event.event, event.name, marks, effect.edge])
@@ -199,7 +199,7 @@ fn replay_events(events: &[HistoryEntry], effects: &[Effect<'_>]) -> Markup {
 }
 
 /// Renders the boxes for the data of a replayed event. They follow the graph, so that it stays beside the controls.
-fn replay_state(id: &str) -> Markup {
+fn replay_state(id: &str) -> Html {
     html! {
         div.columns #replay-state hidden data-id=(id) {
             section { h3 { "Before this event" } pre data-keep tabindex="0" {} }
@@ -208,7 +208,7 @@ fn replay_state(id: &str) -> Markup {
     }
 }
 
-fn replay(address: &Address, count: usize, at: usize) -> Markup {
+fn replay(address: &Address, count: usize, at: usize) -> Html {
     let to = |at: usize| address.with(&[("at", &at.to_string())]);
     html! {
         @if count > 0 {
@@ -233,7 +233,7 @@ fn replay(address: &Address, count: usize, at: usize) -> Markup {
     }
 }
 
-fn payloads(details: &InstanceDetails) -> Markup {
+fn payloads(details: &InstanceDetails) -> Html {
     html! {
         div.columns {
             section { h2 { "Input" } (data(&details.input)) }
@@ -248,7 +248,7 @@ fn events_table(
     effects: &[Effect<'_>],
     at: usize,
     members: &ClusterView,
-) -> Result<Markup, PageError> {
+) -> Result<Html, PageError> {
     let events = match history {
         Ok(events) => events,
         Err(reason) => return Ok(html! { h2 { "Events" } p.soft { (reason) } }),
@@ -299,7 +299,7 @@ fn events_table(
 }
 
 /// Lists steps with one row for all attempts of each.
-fn steps_table(steps: &[Step<'_>]) -> Markup {
+fn steps_table(steps: &[Step<'_>]) -> Html {
     let tone = |mark| match mark {
         Mark::Running => Tone::Busy,
         Mark::Done => Tone::Good,
@@ -334,7 +334,7 @@ fn tone(event: &HistoryEntry) -> &'static str {
     if event.event.ends_with("Failed") || event.event.ends_with("TimedOut") { "bad" } else { "" }
 }
 
-fn event_details(event: &HistoryEntry) -> Markup {
+fn event_details(event: &HistoryEntry) -> Html {
     let text = event.details.to_string();
     html! {
         @if text != "{}" {

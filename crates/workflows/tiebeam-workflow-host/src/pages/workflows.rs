@@ -1,6 +1,6 @@
 //! The list of workflow instances.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use tiebeam_api::{AttributeFilter, ClusterView, WorkflowCounts};
 use tiebeam_dashboard::elements::{Tone, duration, empty, excerpt, filter_tile, grouped, pager, state, time};
 use tiebeam_dashboard::{Address, Context, Done, Fields, PageError, View, link};
@@ -41,7 +41,7 @@ pub(super) async fn list(workflows: Workflows, context: &Context, address: &Addr
 }
 
 /// Renders a list below the warning that partitions are missing from it, if any are.
-pub(super) fn with_omission(omission: Option<String>, list: &Markup) -> Markup {
+pub(super) fn with_omission(omission: Option<String>, list: &Html) -> Html {
     html! {
         @if let Some(omission) = omission { p.warning { "Incomplete: " (omission) "." } }
         (list)
@@ -162,7 +162,7 @@ fn render(
         .part("instances", with_omission(omission, &content))
 }
 
-fn cancel_selected(address: &Address) -> Markup {
+fn cancel_selected(address: &Address) -> Html {
     html! {
         div.actions { details data-key="cancel" { summary { "Cancel selected…" } div.form {
             p { "Ends the workflows. Those written as code run their compensations first." }
@@ -184,7 +184,7 @@ pub(super) async fn cancel(workflows: Workflows, address: &Address, fields: &Fie
 }
 
 /// Numbers that filter the list.
-fn counts(address: &Address, counts: &WorkflowCounts) -> Markup {
+fn counts(address: &Address, counts: &WorkflowCounts) -> Html {
     let tone = |value: u64| if value == 0 { Tone::Neutral } else { Tone::Bad };
     let shown = address.get("status");
     let tile = |name: &str, value: u64, tone: Tone| {
@@ -204,7 +204,7 @@ fn counts(address: &Address, counts: &WorkflowCounts) -> Markup {
     }
 }
 
-fn filter_form(address: &Address, definitions: &[DefinitionSummary]) -> Markup {
+fn filter_form(address: &Address, definitions: &[DefinitionSummary]) -> Html {
     let status = address.get("status");
     let definition = address.get("definition");
     // Code isn't deployed, so a filter may name what isn't in the list.
@@ -234,7 +234,7 @@ fn filter_form(address: &Address, definitions: &[DefinitionSummary]) -> Markup {
 }
 
 /// Lists instances, one page of them if there are more. In a form, they can be selected.
-pub(super) fn table(address: &Address, instances: &[InstanceDetails], is_form: bool) -> Markup {
+pub(super) fn table(address: &Address, instances: &[InstanceDetails], is_form: bool) -> Html {
     let rows = &instances[..instances.len().min(ROWS_MAX as usize)];
     let next = rows.last().filter(|_| instances.len() > rows.len()).map(sort_key);
     let next = next.map(|(at, id)| address.with(&[("before_ms", &at.to_string()), ("before", &id)]));
@@ -249,7 +249,7 @@ pub(super) fn table(address: &Address, instances: &[InstanceDetails], is_form: b
     }
 }
 
-fn row(instance: &InstanceDetails, is_form: bool) -> Markup {
+fn row(instance: &InstanceDetails, is_form: bool) -> Html {
     let view = &instance.view;
     let took = (instance.finished_ms > 0).then(|| duration(instance.finished_ms - instance.started_ms));
     html! {
@@ -277,14 +277,14 @@ pub(super) fn definition_link(name: &str, version: u32) -> String {
 }
 
 /// Names what an instance runs: a version of a definition, or code.
-pub(super) fn definition(name: &str, version: u32) -> Markup {
+pub(super) fn definition(name: &str, version: u32) -> Html {
     html! {
         @if version > 0 { a href=(definition_link(name, version)) { (name) } span.soft { " v" (version) } }
         @else { (name) @if !name.is_empty() { span.soft { " (Rust)" } } }
     }
 }
 
-pub(super) fn status(status: Status) -> Markup {
+pub(super) fn status(status: Status) -> Html {
     let tone = match status {
         Status::Running => Tone::Busy,
         Status::Completed => Tone::Good,

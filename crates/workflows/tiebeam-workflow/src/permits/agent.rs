@@ -52,7 +52,7 @@ async fn report(agent: Pid, cluster: Cluster, permits: Permits) {
 
     let mut is_hosted = false;
     let mut is_known = false;
-    for number in 1.. {
+    for number in 1..=u64::MAX {
         // Without limits there is no limiter, whose lease would keep an idle cluster busy.
         if permits.has_limits() && !is_hosted {
             let hosted = singletons.host(&LIMITER, None, |_| ()).await;

@@ -1,6 +1,6 @@
 //! Draws resources from left to right, since a resource may have more readers than fit side by side.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use tiebeam_api::problems::ClusterProblem;
 
 use super::graph::Graph;
@@ -23,7 +23,7 @@ const NUMBERS_MAX: usize = 29;
 /// The width in pixels up to which a drawing shrinks to fit the window. A wider one scrolls.
 const SHRUNK_WIDTH_MAX: f64 = 1_500.0;
 
-pub(super) fn draw(graph: &Graph, found: &[ClusterProblem], kinds: &Kinds) -> Markup {
+pub(super) fn draw(graph: &Graph, found: &[ClusterProblem], kinds: &Kinds) -> Html {
     // The layout leads down, so both its input and its output have their axes swapped.
     let sizes = vec![Size::new(HEIGHT, WIDTH); graph.components.len()];
     let arrows: Vec<_> = graph.arrows.iter().map(|(source, target)| (*source, *target, false)).collect();
@@ -47,7 +47,7 @@ pub(super) fn draw(graph: &Graph, found: &[ClusterProblem], kinds: &Kinds) -> Ma
     }
 }
 
-fn draw_box(component: &Component, found: &[ClusterProblem], kinds: &Kinds) -> Markup {
+fn draw_box(component: &Component, found: &[ClusterProblem], kinds: &Kinds) -> Html {
     let Component { id, state, numbers, is_missing, .. } = component;
     let own: Vec<_> = found.iter().filter(|problem| kinds.concerns(problem, &id.kind, &id.name)).collect();
     let state = own.first().map(|worst| problems::label(worst)).or_else(|| state.clone());

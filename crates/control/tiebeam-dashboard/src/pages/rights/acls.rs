@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use tiebeam_api::operations::{AddAcl, AddCallAcl, ListAcls, ListCallAcls, RemoveAcl, RemoveCallAcl};
 use tiebeam_api::rights::{Acl, Action, CallAcl, Callee, Effect, Pattern, ResourceType};
 
@@ -76,7 +76,7 @@ pub(super) async fn list(context: &Context, address: &Address) -> Result<View, P
     Ok(tab("ACLs").part("actions", form(context, "")).part("acls", rules))
 }
 
-pub(super) fn table(context: &Context, rules: &[Rule]) -> Markup {
+pub(super) fn table(context: &Context, rules: &[Rule]) -> Html {
     if rules.is_empty() {
         return empty("No ACLs", "Without them, a user may do what the role allows.");
     }
@@ -88,7 +88,7 @@ pub(super) fn table(context: &Context, rules: &[Rule]) -> Markup {
     }
 }
 
-fn row(context: &Context, rule: &Rule) -> Markup {
+fn row(context: &Context, rule: &Rule) -> Html {
     let Rule { user, effect, action, resource, pattern, name, host } = rule;
     let fields = [
         ("user", user.clone()),
@@ -121,7 +121,7 @@ fn row(context: &Context, rule: &Rule) -> Markup {
     }
 }
 
-pub(super) fn form(context: &Context, user: &str) -> Markup {
+pub(super) fn form(context: &Context, user: &str) -> Html {
     let create = html! {
         label { "User, or * for all" input name="user" value=(user) required; }
         (choice("Effect", "effect", &["allow", "deny"], ""))

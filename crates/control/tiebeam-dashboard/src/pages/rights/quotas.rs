@@ -1,6 +1,6 @@
 //! The quotas of users and clients.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use tiebeam_api::operations::{DeleteQuota, ListQuotas, SetQuota};
 use tiebeam_api::rights::Quota;
 
@@ -21,7 +21,7 @@ pub(super) async fn list(context: &Context, address: &Address) -> Result<View, P
     Ok(tab("Quotas").part("actions", form(context, "")).part("quotas", quotas))
 }
 
-pub(super) fn table(context: &Context, quotas: &[Quota]) -> Markup {
+pub(super) fn table(context: &Context, quotas: &[Quota]) -> Html {
     if quotas.is_empty() {
         return empty("No quotas", "A quota limits the records that pass through each node.");
     }
@@ -33,7 +33,7 @@ pub(super) fn table(context: &Context, quotas: &[Quota]) -> Markup {
     }
 }
 
-fn row(context: &Context, quota: &Quota) -> Markup {
+fn row(context: &Context, quota: &Quota) -> Html {
     let user = quota.subject.user.as_deref().unwrap_or_default();
     let client = quota.subject.client.as_deref().unwrap_or_default();
     let mut actions = Actions::new(context, link("quotas", &[("user", user), ("client", client)]));
@@ -49,7 +49,7 @@ fn row(context: &Context, quota: &Quota) -> Markup {
     }
 }
 
-pub(super) fn form(context: &Context, user: &str) -> Markup {
+pub(super) fn form(context: &Context, user: &str) -> Html {
     let set = html! {
         label { "User, or * for each" input name="user" value=(user); }
         label { "Client id, or * for each" input name="client"; }

@@ -1,6 +1,6 @@
 //! The users that are stored in the cluster, and one of them with the ACLs and quotas that apply.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use tiebeam_api::operations::{DeleteUser, ListQuotas, ListUsers, RevokeTokens, SetUser};
 use tiebeam_api::rights::{NewPassword, UserRole, UserView, WILDCARD};
 
@@ -27,7 +27,7 @@ pub(super) async fn list(context: &Context, address: &Address) -> Result<View, P
     Ok(tab("Users").part("actions", actions.render()).part("users", users))
 }
 
-fn table(users: &[UserView]) -> Markup {
+fn table(users: &[UserView]) -> Html {
     if users.is_empty() {
         return empty("No users", "The tokens in the configuration of a node aren't listed here.");
     }
@@ -44,11 +44,11 @@ fn table(users: &[UserView]) -> Markup {
     }
 }
 
-fn mechanisms(user: &UserView) -> Markup {
+fn mechanisms(user: &UserView) -> Html {
     html! { @if user.mechanisms.is_empty() { span.soft { "none" } } @else { "set for " (user.mechanisms.join(", ")) } }
 }
 
-fn inputs(role: UserRole) -> Markup {
+fn inputs(role: UserRole) -> Html {
     html! {
         (choice("Role", "role", &["none", "viewer", "operator", "administrator"], &role.to_string()))
         label { "New password for Kafka's clients, if any" input type="password" name="password" autocomplete="new-password"; }
@@ -86,7 +86,7 @@ pub(super) async fn detail(context: &Context, address: &Address) -> Result<View,
         .part("quotas", html! { h2 { "Quotas" } (quotas::form(context, name)) (quotas::table(context, &limits)) }))
 }
 
-fn actions(context: &Context, user: &UserView) -> Markup {
+fn actions(context: &Context, user: &UserView) -> Html {
     let mut actions = Actions::new(context, link("user", &[("name", &user.name)]));
     actions.offer::<SetUser>("change", "Change", html! { (inputs(user.role)) button.main { "Change this user" } });
     if user.tokens > 0 {

@@ -24,7 +24,7 @@ pub(super) fn default_of(file: &File, section: &str, field: &syn::Field) -> anyh
 fn default_function<'a>(file: &'a File, section: &str) -> Option<&'a [Stmt]> {
     file.items.iter().find_map(|item| {
         let Item::Impl(block) = item else { return None };
-        let (_, implemented, _) = block.trait_.as_ref()?;
+        let (implemented, _) = block.trait_.as_ref()?;
         let ImplItem::Fn(function) = block.items.first()? else { return None };
         let is_wanted = implemented.is_ident("Default") && type_name(&block.self_ty) == section;
         is_wanted.then_some(function.block.stmts.as_slice())

@@ -325,10 +325,7 @@ fn pattern(marker: &Marker) -> Result<String, Error> {
 }
 
 fn escape(text: &str) -> String {
-    text.chars()
-        .flat_map(|next| [Some('\\').filter(|_| r".*+?^${}()|[]\".contains(next)), Some(next)])
-        .flatten()
-        .collect()
+    text.chars().flat_map(|next| [r".*+?^${}()|[]\".contains(next).then_some('\\'), Some(next)]).flatten().collect()
 }
 
 fn read_marker(marker: &Marker, text: &str) -> Option<i64> {

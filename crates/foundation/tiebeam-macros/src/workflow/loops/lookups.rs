@@ -66,6 +66,7 @@ fn is_one_value(pattern: &Pat) -> bool {
         // A constant looks like a variable, which matches all keys, except for its case.
         Pat::Ident(name) => name.ident.to_string().starts_with(char::is_uppercase),
         Pat::Reference(reference) => is_one_value(&reference.pat),
+        Pat::Guard(guarded) => is_one_value(&guarded.pat),
         _ => false,
     }
 }

@@ -52,7 +52,6 @@ pub(super) fn bound_by_choice(choice: &Expr) -> BTreeSet<Ident> {
         Expr::Match(choice) => {
             for arm in &choice.arms {
                 bound.extend(bound_by(&arm.pat));
-                bound.extend(arm.guard.iter().flat_map(|(_, guard)| bound_in(guard)));
                 bound.extend(bound_by_choice(&arm.body));
             }
         }

@@ -68,7 +68,7 @@ async fn pages_have_each_partition_once() {
         loop {
             let page = client.call(request.clone(), 0).await;
             let partitions = page.topics.iter().flat_map(|topic| {
-                topic.partitions.iter().map(|of| format!("{}{}", &**topic.name.as_ref().unwrap(), of.partition_index))
+                topic.partitions.iter().map(|of| format!("{}{}", **topic.name.as_ref().unwrap(), of.partition_index))
             });
             pages.push(partitions.collect::<Vec<_>>().join(" "));
             let Some(next) = page.next_cursor else { break };

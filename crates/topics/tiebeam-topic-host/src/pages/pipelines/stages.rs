@@ -1,6 +1,6 @@
 //! Draws the stages of a pipeline as a graph, with the events that wait at each.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use tiebeam_api::{PipelineView, StageView};
 use tiebeam_dashboard::elements::grouped;
 use tiebeam_dashboard::graph_layout::{Size, compute_layout, round};
@@ -11,7 +11,7 @@ const STAGES_MAX: usize = 100;
 const HEIGHT: f64 = 54.0;
 
 /// Draws a pipeline; none if it has too many stages.
-pub(super) fn draw(pipeline: &PipelineView) -> Option<Markup> {
+pub(super) fn draw(pipeline: &PipelineView) -> Option<Html> {
     let stages = &pipeline.stages;
     if stages.len() > STAGES_MAX {
         return None;
