@@ -32,7 +32,7 @@ pub use self::in_process::{
 };
 #[cfg(feature = "node")]
 pub use self::node_file::{CLUSTER, COOKIE, NodeFile, set_founders, without_resource_warnings};
-pub use self::process::{Process, TIMEOUT, signal};
+pub use self::process::{Process, TIMEOUT, built_program, signal};
 #[cfg(feature = "node")]
 pub use self::site::Site;
 #[cfg(feature = "node")]

@@ -111,8 +111,18 @@ pub(crate) fn tiebeam_command() -> Command {
     if let Some(program) = std::env::var_os("CARGO_BIN_EXE_tiebeam") {
         return Command::new(program);
     }
-    // Not every test runner sets the variable. Tests are in `deps`, below the directory of the programs.
+    // Not every test runner sets the variable.
+    built_program("tiebeam")
+}
+
+/// Returns a program that Cargo has built with this test, such as `examples/pipeline`.
+///
+/// # Panics
+/// If it doesn't exist. Cargo builds examples with the tests, unless only one kind of target is selected.
+#[must_use]
+pub fn built_program(path: &str) -> Command {
+    // Tests lie below the directory of the programs, at a depth that depends on Cargo's version.
     let test = std::env::current_exe().unwrap();
-    let deps = test.parent().unwrap();
-    Command::new(deps.with_file_name("tiebeam"))
+    let program = test.ancestors().map(|dir| dir.join(path)).find(|program| program.is_file());
+    Command::new(program.unwrap_or_else(|| panic!("{path} is missing; build it first")))
 }

@@ -1,10 +1,10 @@
 //! Runs the program of `docs/getting-started.md` as its readers do: a shop, and customers in other processes.
 
 use std::io::{BufRead, BufReader};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
-use tiebeam_testkit::signal;
+use tiebeam_testkit::{built_program, signal};
 
 const PAGE: &str = include_str!(concat!(env!("CARGO_WORKSPACE_DIR"), "docs/getting-started.md"));
 const PROGRAM: &str = include_str!("../../examples/getting_started.rs");
@@ -50,13 +50,8 @@ fn program_does_what_the_page_says() {
     std::fs::remove_dir_all(dir).unwrap();
 }
 
-/// Returns the command of the example. Cargo builds examples with the tests, unless only one kind of target is
-/// selected.
 fn program(dir: &Path) -> Command {
-    let tests = std::env::current_exe().unwrap();
-    let program: PathBuf = tests.ancestors().nth(2).unwrap().join("examples/getting_started");
-    assert!(program.exists(), "{} is missing; build the examples first", program.display());
-    let mut command = Command::new(program);
+    let mut command = built_program("examples/getting_started");
     command.current_dir(dir);
     command
 }

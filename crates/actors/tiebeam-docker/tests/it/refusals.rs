@@ -67,7 +67,7 @@ async fn missing_socket_is_named() {
 
 #[tokio::test]
 async fn requests_use_the_newest_version_that_both_sides_know() {
-    let cases = [(r#"{"ApiVersion":"1.41"}"#, "1.41"), (r#"{"ApiVersion":"1.99"}"#, "1.53")];
+    let cases = [(r#"{"ApiVersion":"1.41"}"#, "1.41"), (r#"{"ApiVersion":"1.99"}"#, "1.57")];
     for (version, used) in cases {
         let engine = mock(version, &[("/_ping", 200, "OK")]);
         assert_eq!(Docker::new(engine.socket(), "shop").version().await.unwrap(), used);

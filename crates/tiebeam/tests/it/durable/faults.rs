@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader};
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use tiebeam::durable::Tx;
 use tiebeam::topics::Record;
 use tiebeam::topics::producer::ProducerConfig;
-use tiebeam_testkit::until;
+use tiebeam_testkit::{built_program, until};
 
 use super::Account;
 use super::cluster::DurableCluster;
@@ -162,9 +162,8 @@ async fn timers_and_messages_that_run_again_after_a_restore_publish_the_same_ite
 fn example_of_a_cart_is_short_and_survives_sigkill() {
     assert!(include_str!("../../../examples/durable_cart.rs").lines().count() <= 40);
     let dir = tempfile::tempdir().unwrap();
-    let tests = std::env::current_exe().unwrap();
     let run = |item: &str| {
-        let mut command = Command::new(tests.ancestors().nth(2).unwrap().join("examples/durable_cart"));
+        let mut command = built_program("examples/durable_cart");
         let mut cart = command.arg(item).current_dir(&dir).stdout(Stdio::piped()).spawn().unwrap();
         let line = BufReader::new(cart.stdout.take().unwrap()).lines().next();
         cart.kill().unwrap();
