@@ -15,7 +15,6 @@ use tiebeam_wire::NodeId;
 use tiebeam_world::error_chain;
 
 use crate::client::Client;
-use crate::runs::unknown_run;
 
 const LINES_DEFAULT: u32 = 100;
 
@@ -76,13 +75,7 @@ pub(crate) async fn logs(client: Client, _: Call, request: GetDeploymentLogs) ->
     page.lines.retain(|line| version.is_none_or(|version| line.version == version));
     page.lines.retain(|line| run.is_none() || line.run == run);
     page.unreachable = unreachable;
-
-    // The record forgets a run before the nodes forget its lines.
-    let has_found_nothing = after.is_none() && page.lines.is_empty() && page.unreachable.is_empty();
-    match run {
-        Some(id) if has_found_nothing && deployment.runs.get(&id).is_none() => Err(unknown_run(&name, &id)),
-        _ => Ok(page),
-    }
+    Ok(page)
 }
 
 /// Why the output on a node can't be read.

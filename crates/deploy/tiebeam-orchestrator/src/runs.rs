@@ -83,7 +83,7 @@ fn records(client: &Client) -> Result<Records<'_>, Problem> {
     client.records()
 }
 
-pub(crate) fn unknown_run(name: &str, id: &str) -> Problem {
+fn unknown_run(name: &str, id: &str) -> Problem {
     Problem::not_found(format!("{name} has no run {id:?}; hint: tiebeam deploy status {name} lists the recent ones"))
 }
 

@@ -18,8 +18,8 @@ use tiebeam_admin_client::ErrorKind;
 use tiebeam_api::deployment::{AppliedView, DeploymentDetails, DeploymentView, HostView, LogLineView};
 use tiebeam_api::node_name::{NamedNode, find_node};
 use tiebeam_api::operations::{
-    ApplyServiceSpec, DeleteDeployment, GetDeployment, GetDeploymentLogs, ListDeploymentAddresses, ListDeployments,
-    ListHosts, ReleaseInstances, RestartDeployment, RollBackDeployment, ScaleDeployment,
+    ApplyServiceSpec, DeleteDeployment, GetCommandRun, GetDeployment, GetDeploymentLogs, ListDeploymentAddresses,
+    ListDeployments, ListHosts, ReleaseInstances, RestartDeployment, RollBackDeployment, ScaleDeployment,
 };
 
 pub use self::roll_back::{RollBackArgs, roll_back};
@@ -317,8 +317,16 @@ fn logs(node: &Node, args: &LogsArgs, output: Output) -> Result<()> {
     let request =
         GetDeploymentLogs::new(&args.name).instance(args.instance).version(args.version).run(args.run.clone());
     let mut page = node.send(request.clone().limit(args.limit))?;
-    let mut warned = Vec::new();
 
+    // This fails for an unknown run. One with lines needn't be known: the cluster forgets it before the nodes do.
+    if let Some(id) = &args.run
+        && page.lines.is_empty()
+        && page.unreachable.is_empty()
+    {
+        node.send(GetCommandRun::new(&args.name, id))?;
+    }
+
+    let mut warned = Vec::new();
     loop {
         for line in &page.lines {
             let LogLineView { node, version, text, .. } = line;
