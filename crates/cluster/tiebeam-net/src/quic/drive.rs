@@ -56,6 +56,8 @@ pub(super) struct State {
     pub(super) armed: Option<Instant>,
     /// When the last datagram of the peer arrived.
     pub(super) last_received: Option<Instant>,
+    /// When the last datagram left, or a ping was tried.
+    last_sent: Option<Instant>,
     /// How many datagrams have arrived since the last pause of [`PAUSE`].
     received_since_pause: u32,
     /// When deferred frames are sent although there is nothing else.
@@ -88,6 +90,7 @@ impl State {
             lanes: Lanes::default(),
             armed: None,
             last_received: None,
+            last_sent: None,
             received_since_pause: 0,
             deferred_until: None,
             path,
@@ -118,7 +121,12 @@ impl State {
     /// Most packets postpone that. A busy connection lets its timer expire in vain now and then, which is cheaper than
     /// moving it each time. One that has only exchanged a heartbeat moves it, which saves the node a wake-up.
     pub(super) fn arm(&mut self, endpoint: &endpoint::Shared) {
-        let own = [self.silence_deadline(endpoint), self.suspicion_deadline(endpoint), self.deferred_until];
+        let own = [
+            self.silence_deadline(endpoint),
+            self.suspicion_deadline(endpoint),
+            self.ping_deadline(endpoint),
+            self.deferred_until,
+        ];
         let Some(deadline) = own.into_iter().flatten().chain(self.proto.poll_timeout()).min() else { return };
 
         let is_quiet = self.received_since_pause <= QUIET_DATAGRAMS;
@@ -152,6 +160,12 @@ impl State {
 
             self.time_out(notifications);
         }
+        if self.ping_deadline(endpoint).is_some_and(|due| due <= now) {
+            tracing::debug!(address = %self.path.address, "a full window holds back the keep-alive, sending a ping");
+            self.last_sent = Some(now);
+            self.ping();
+        }
+
         // A path whose MTU has shrunk isn't silent: it loses only the large packets.
         let lost_packets = self.proto.stats().path.lost_packets;
         if lost_packets > self.lost_packets || self.suspicion_deadline(endpoint).is_some_and(|due| due <= now) {
@@ -159,6 +173,13 @@ impl State {
             self.last_suspected = Some(now);
             notifications.path_suspected.notify_one();
         }
+    }
+
+    /// Returns when a ping passes the window if nothing else is sent. QUIC's keep-alives and acknowledgements wait for a
+    /// full window, and its probes may take longer than the peer waits, as after the long round trips of a relay.
+    fn ping_deadline(&self, endpoint: &endpoint::Shared) -> Option<Instant> {
+        let last_sent = self.last_sent.filter(|_| self.is_established && self.error.is_none())?;
+        last_sent.checked_add(endpoint.silence.suspect_after)
     }
 
     /// Returns when the path is suspected, or suspected again, if the peer remains silent.
@@ -284,6 +305,7 @@ impl State {
                 endpoint.drive_soon(self.handle);
                 return false;
             }
+            self.last_sent = Some(now);
         }
     }
 

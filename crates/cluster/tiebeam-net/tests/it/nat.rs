@@ -27,6 +27,8 @@ struct Nat {
     outside: watch::Sender<Arc<UdpSocket>>,
     /// The last datagram of the client.
     last_sent: Arc<Mutex<Vec<u8>>>,
+    /// During an outage, how many datagrams of the server it has dropped.
+    dropped: Arc<Mutex<Option<u32>>>,
     _task: TaskGuard,
 }
 
@@ -37,6 +39,8 @@ impl Nat {
         let (outside, mut changes) = watch::channel(bind().await);
         let last_sent = Arc::<Mutex<Vec<u8>>>::default();
         let recorded = Arc::clone(&last_sent);
+        let dropped = Arc::<Mutex<Option<u32>>>::default();
+        let counted = Arc::clone(&dropped);
 
         let task = tiebeam_world::spawn("test.nat", async move {
             let mut outbound = vec![0; 65_536];
@@ -50,12 +54,16 @@ impl Nat {
                         let _ = outside.send_to(&outbound[..bytes], server).await;
                     }
                     Ok(bytes) = outside.recv(&mut inbound) => {
+                        if let Some(count) = &mut *lock(&counted) {
+                            *count += 1;
+                            continue;
+                        }
                         let _ = inside.send_to(&inbound[..bytes], client).await;
                     }
                 }
             }
         });
-        Self { address, outside, last_sent, _task: task.into_guard() }
+        Self { address, outside, last_sent, dropped, _task: task.into_guard() }
     }
 
     /// Changes the port, and returns the old socket. It is silent while it is kept, and then refuses datagrams.
@@ -290,4 +298,18 @@ async fn killed_edge_behind_a_nat_is_noticed_before_the_idle_timeout() {
 #[tokio::test]
 async fn killed_core_behind_a_nat_is_noticed_before_its_keep_alive_is_due() {
     assert_loss_is_noticed(Role::Core, Duration::from_secs(150)).await;
+}
+
+/// QUIC's own probes double their distance, so it would send about ten in this time.
+#[tokio::test]
+async fn connection_with_a_full_window_is_never_silent_for_long() {
+    let (_client, nat, core) = connect(Role::Core, Duration::from_millis(30)).await;
+    *lock(&nat.dropped) = Some(0);
+    for _ in 0..100 {
+        core.peer.lane(LANE).send(Bytes::from(vec![7; 4_000])).unwrap();
+    }
+
+    sleep(Duration::from_secs(1)).await;
+    *lock(&nat.dropped) = Some(0);
+    until(|| *lock(&nat.dropped) >= Some(50)).await;
 }
