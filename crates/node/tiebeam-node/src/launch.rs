@@ -224,6 +224,9 @@ async fn wait_for_majority(node: &Node) {
 async fn wait_for_embedded_core(node: Node, dir: &Path) -> Result<Node, StartError> {
     let mut events = node.handle().cluster().subscribe();
     if let Ok(Some(_)) = tiebeam_world::timeout(CONNECT_TIMEOUT, events.next()).await {
+        // The core may note the connection after this node. It has done so when it answers a request.
+        let answer = tiebeam_world::timeout(CONNECT_TIMEOUT, node.handle().context.layout.latest()).await;
+        tracing::debug!(has_answered = matches!(answer, Ok(Ok(_))), "joining node is connected to the embedded one");
         return Ok(node);
     }
 
