@@ -318,7 +318,7 @@ fn logs(node: &Node, args: &LogsArgs, output: Output) -> Result<()> {
         GetDeploymentLogs::new(&args.name).instance(args.instance).version(args.version).run(args.run.clone());
     let mut page = node.send(request.clone().limit(args.limit))?;
 
-    // This fails for an unknown run. One with lines needn't be known: the cluster forgets it before the nodes do.
+    // Reject a mistyped id. Check only if there are no lines, because a run's logs outlive its record.
     if let Some(id) = &args.run
         && page.lines.is_empty()
         && page.unreachable.is_empty()

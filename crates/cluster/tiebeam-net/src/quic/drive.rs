@@ -175,8 +175,10 @@ impl State {
         }
     }
 
-    /// Returns when a ping passes the window if nothing else is sent. QUIC's keep-alives and acknowledgements wait for a
-    /// full window, and its probes may take longer than the peer waits, as after the long round trips of a relay.
+    /// Returns when a ping is sent regardless of the congestion window, unless another packet leaves first.
+    ///
+    /// A full window blocks keep-alives and acknowledgements. QUIC's probe timeout then may exceed the peer's idle
+    /// timeout, as after the long round trips of a relay.
     fn ping_deadline(&self, endpoint: &endpoint::Shared) -> Option<Instant> {
         let last_sent = self.last_sent.filter(|_| self.is_established && self.error.is_none())?;
         last_sent.checked_add(endpoint.silence.suspect_after)

@@ -300,7 +300,7 @@ async fn killed_core_behind_a_nat_is_noticed_before_its_keep_alive_is_due() {
     assert_loss_is_noticed(Role::Core, Duration::from_secs(150)).await;
 }
 
-/// QUIC's own probes double their distance, so it would send about ten in this time.
+/// QUIC's probe timeout backs off exponentially, so it alone would send about ten datagrams in this time.
 #[tokio::test]
 async fn connection_with_a_full_window_is_never_silent_for_long() {
     let (_client, nat, core) = connect(Role::Core, Duration::from_millis(30)).await;
