@@ -37,6 +37,8 @@ pub(crate) struct Network {
     bytes_to: Mutex<BTreeMap<u16, usize>>,
     /// The ports that a NAT has given to machines.
     nat_ports: Mutex<BTreeMap<u16, u16>>,
+    /// How much longer than [`LATENCY`] all datagrams take.
+    extra_latency: Mutex<Duration>,
 }
 
 #[derive(Debug)]
@@ -110,7 +112,7 @@ impl Network {
     pub(crate) fn config(self: &Arc<Self>, machine: u16, node: u64, role: Role) -> Config {
         let (sender, in_transit) = mpsc::unbounded_channel();
         let (arrived, inbox) = mpsc::unbounded_channel();
-        drop(tiebeam_world::spawn("test.network", delay(in_transit, arrived)));
+        drop(tiebeam_world::spawn("test.network", delay(Arc::clone(self), in_transit, arrived)));
         lock(&self.inboxes).insert(machine, sender);
         let mut config = Config::new(net(node, 1, role));
         config.net.listen = address(machine);
@@ -145,10 +147,15 @@ impl Network {
 }
 
 /// Passes datagrams on in order, each after at least [`LATENCY`].
-async fn delay(mut in_transit: mpsc::UnboundedReceiver<Datagram>, arrived: mpsc::UnboundedSender<Datagram>) {
+async fn delay(
+    network: Arc<Network>,
+    mut in_transit: mpsc::UnboundedReceiver<Datagram>,
+    arrived: mpsc::UnboundedSender<Datagram>,
+) {
     let mut batch = Vec::new();
     while in_transit.recv_many(&mut batch, 1024).await > 0 {
-        sleep(LATENCY).await;
+        let latency = LATENCY + *lock(&network.extra_latency);
+        sleep(latency).await;
         for datagram in batch.drain(..) {
             let _ = arrived.send(datagram);
         }
@@ -279,6 +286,20 @@ async fn another_core_takes_over_from_a_dead_relay() {
     assert_all_report(&[core, edge], &[&format!("1>4 via {other}"), &format!("4>1 via {other}")]).await;
     assert_eq!(next(&mut events).await, format!("down n{dead} i1"));
     assert!(is_quiet(&mut events));
+}
+
+/// The slow second makes QUIC's probe timeout long. If each round of the exchange waits for one, it takes about 4 s.
+#[tokio::test(start_paused = true)]
+async fn two_full_windows_do_not_wait_for_each_other() {
+    let network = Arc::new(Network::default());
+    let nodes = network.start(|_| {}).await;
+    *lock(&network.extra_latency) = Duration::from_millis(200);
+    sleep(Duration::from_secs(1)).await;
+    *lock(&network.extra_latency) = Duration::ZERO;
+    sleep(Duration::from_millis(400)).await;
+
+    let exchanged = tiebeam_world::timeout(Duration::from_millis(2500), exchange(&nodes[0], &nodes[1])).await;
+    assert!(exchanged.is_ok(), "the exchange has stalled");
 }
 
 #[tokio::test(start_paused = true)]

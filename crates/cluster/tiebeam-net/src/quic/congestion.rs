@@ -41,10 +41,13 @@ struct Window {
     signals: Arc<WindowSignals>,
 }
 
-/// The signals from a connection to its window and the window's clones.
+/// The signals between a connection and its window, with the window's clones.
 #[derive(Debug, Default)]
 pub(super) struct WindowSignals {
     is_lifted: AtomicBool,
+    was_read: AtomicBool,
+    /// Whether the limit was lifted for a packet, and the peer has acknowledged nothing since.
+    is_exceeded: AtomicBool,
     /// The senders since the last round trip, one bit each.
     senders: AtomicU64,
 }
@@ -65,6 +68,17 @@ impl WindowSignals {
     /// Applies the limit again.
     pub(super) fn restore(&self) {
         self.is_lifted.store(false, Ordering::Relaxed);
+        self.is_exceeded.store(true, Ordering::Relaxed);
+    }
+
+    /// Returns whether the peer has acknowledged nothing since the limit was last lifted.
+    pub(super) fn is_exceeded(&self) -> bool {
+        self.is_exceeded.load(Ordering::Relaxed)
+    }
+
+    /// Returns whether the window was read since the last call. quinn reads it only for a packet that it wants to send.
+    pub(super) fn take_was_read(&self) -> bool {
+        self.was_read.swap(false, Ordering::Relaxed)
     }
 
     /// Records that `senders` have data in flight.
@@ -97,6 +111,8 @@ impl Controller for Window {
     }
 
     fn on_ack(&mut self, now: Instant, sent: Instant, bytes: u64, app_limited: bool, rtt: &RttEstimator) {
+        self.signals.is_exceeded.store(false, Ordering::Relaxed);
+
         let limit = if app_limited {
             Limit::NoData
         } else if self.loss.window() <= self.delay.window() {
@@ -133,6 +149,7 @@ impl Controller for Window {
     }
 
     fn window(&self) -> u64 {
+        self.signals.was_read.store(true, Ordering::Relaxed);
         if self.signals.is_lifted.load(Ordering::Relaxed) {
             return u64::MAX;
         }

@@ -58,6 +58,10 @@ pub(super) struct State {
     pub(super) last_received: Option<Instant>,
     /// When the last datagram left, or a ping was tried.
     last_sent: Option<Instant>,
+    /// Whether a datagram has arrived since then.
+    has_received_since_sent: bool,
+    /// Whether the congestion window, or its pacing, holds back a packet.
+    is_window_full: bool,
     /// How many datagrams have arrived since the last pause of [`PAUSE`].
     received_since_pause: u32,
     /// When deferred frames are sent although there is nothing else.
@@ -91,6 +95,8 @@ impl State {
             armed: None,
             last_received: None,
             last_sent: None,
+            has_received_since_sent: false,
+            is_window_full: false,
             received_since_pause: 0,
             deferred_until: None,
             path,
@@ -161,8 +167,13 @@ impl State {
             self.time_out(notifications);
         }
         if self.ping_deadline(endpoint).is_some_and(|due| due <= now) {
-            tracing::debug!(address = %self.path.address, "a full window holds back the keep-alive, sending a ping");
-            self.last_sent = Some(now);
+            tracing::debug!(
+                address = %self.path.address,
+                has_received = self.has_received_since_sent,
+                "a full window holds back acknowledgements or the keep-alive, sending a ping"
+            );
+
+            self.note_sent(now);
             self.ping();
         }
 
@@ -177,11 +188,33 @@ impl State {
 
     /// Returns when a ping is sent regardless of the congestion window, unless another packet leaves first.
     ///
-    /// A full window blocks keep-alives and acknowledgements. QUIC's probe timeout then may exceed the peer's idle
-    /// timeout, as after the long round trips of a relay.
+    /// A full window blocks keep-alives. QUIC's probe timeout then may exceed the peer's idle timeout, as after the long
+    /// round trips of a relay.
     fn ping_deadline(&self, endpoint: &endpoint::Shared) -> Option<Instant> {
         let last_sent = self.last_sent.filter(|_| self.is_established && self.error.is_none())?;
-        last_sent.checked_add(endpoint.silence.suspect_after)
+        let keep_alive = last_sent.checked_add(endpoint.silence.suspect_after);
+
+        keep_alive.into_iter().chain(self.deadlock_deadline()).min()
+    }
+
+    /// Returns when a silent peer is assumed to wait for acknowledgements that the window holds back.
+    ///
+    /// quinn sends no acknowledgement while data waits for the window. So if both windows are full, each end waits for
+    /// the other until a probe timeout. That wait counts as a round trip, and makes the next timeout longer still.
+    fn deadlock_deadline(&self) -> Option<Instant> {
+        let last_received = self.last_received.filter(|_| self.is_window_full && self.has_received_since_sent)?;
+        // Each ping postpones QUIC's own probes, and only those pass a path whose MTU has shrunk.
+        if self.window.is_exceeded() {
+            return None;
+        }
+
+        // A whole round trip would keep the estimate of the round trip growing.
+        last_received.checked_add(self.proto.rtt() / 2 + DEADLOCK_SILENCE_MIN)
+    }
+
+    const fn note_sent(&mut self, now: Instant) {
+        self.last_sent = Some(now);
+        self.has_received_since_sent = false;
     }
 
     /// Returns when the path is suspected, or suspected again, if the peer remains silent.
@@ -221,6 +254,7 @@ impl State {
     /// Handles a datagram.
     pub(super) fn handle_event(&mut self, event: ConnectionEvent, now: Instant) {
         self.proto.handle_event(event);
+        self.has_received_since_sent = true;
 
         let is_after_pause = self.last_received.replace(now).is_none_or(|last| now > last + PAUSE);
         self.received_since_pause = if is_after_pause { 1 } else { self.received_since_pause.saturating_add(1) };
@@ -285,16 +319,8 @@ impl State {
                 self.window.sent(self.lanes.write(&mut self.proto));
             }
 
-            let mut transmit = match self.unsent.take() {
-                Some(transmit) => transmit,
-                None => {
-                    self.buffer.clear();
-                    match self.proto.poll_transmit(now, segments_max, &mut self.buffer) {
-                        Some(transmit) => transmit,
-                        None => return true,
-                    }
-                }
-            };
+            let next = self.unsent.take().or_else(|| self.poll_transmit(now, segments_max));
+            let Some(mut transmit) = next else { return true };
 
             transmit.destination = self.path.address;
             transmit.src_ip = self.path.local_ip;
@@ -307,8 +333,18 @@ impl State {
                 endpoint.drive_soon(self.handle);
                 return false;
             }
-            self.last_sent = Some(now);
+            self.note_sent(now);
         }
+    }
+
+    /// Writes the next datagrams to the buffer, or notes whether the window is the reason that there are none.
+    fn poll_transmit(&mut self, now: Instant, segments_max: usize) -> Option<Transmit> {
+        self.buffer.clear();
+        self.window.take_was_read();
+
+        let transmit = self.proto.poll_transmit(now, segments_max, &mut self.buffer);
+        self.is_window_full = transmit.is_none() && self.window.take_was_read();
+        transmit
     }
 
     /// Forwards the events of the protocol state machine to the endpoint and to waiting tasks. Returns whether there
@@ -427,6 +463,8 @@ fn wake(wakers: &mut HashMap<StreamId, Waker>, stream: StreamId) {
 
 /// How long a deferred frame waits at most. That is a little longer than the pause between two heartbeats of `meta`.
 const DEFERRAL: Duration = Duration::from_millis(120);
+/// The shortest silence that may be a deadlock. A peer delays its acknowledgements for up to 4 ms.
+const DEADLOCK_SILENCE_MIN: Duration = Duration::from_millis(5);
 /// A connection counts as quiet until it has received more than so many datagrams without a pause of this length.
 const QUIET_DATAGRAMS: u32 = 6;
 const PAUSE: Duration = Duration::from_millis(20);
