@@ -92,7 +92,7 @@ impl Client {
         let routes = partition_routes(partitions.get(), &replicas);
         let workflows = workflows(partitioned.clone(), routes.clone(), kv.clone());
         let durable_actors = DurableActors::new(partitioned, routes);
-        let topics = tiebeam_topic_host::topics_of_client(&name, kv, client, connector);
+        let topics = tiebeam_topic_host::topics_of_client(&name, kv, client, connector, partitions.get());
         #[cfg(feature = "schemas")]
         topics.schemas().install(tiebeam_schema_registry::SchemaCache::new(program_kv.clone()));
         Self { name, kv: crate::own_keys::protect(&program_kv), workflows, topics, durable_actors }

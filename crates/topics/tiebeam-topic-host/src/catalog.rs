@@ -76,7 +76,7 @@ pub struct Catalog {
     schemas: Schemas,
     /// As they were after the last partitions that this catalog has created.
     counts: Arc<Mutex<Option<ReplicaCounts>>>,
-    /// Their groups take room on the cores too. A client outside the cluster assumes 16.
+    /// Their groups take room on the cores too.
     pub(crate) workflow_partitions: u32,
 }
 
@@ -89,11 +89,16 @@ impl fmt::Debug for Catalog {
 impl Catalog {
     pub(crate) fn new(kv: Kv, client: Client, layout: LayoutManager, cluster: Arc<tiebeam_cluster::Cluster>) -> Self {
         let workflow_partitions = tiebeam_cluster::workflow_partitions(&cluster);
-        Self { layout: Some(layout), workflow_partitions, ..Self::of_client(kv, client, cluster) }
+        Self { layout: Some(layout), ..Self::of_client(kv, client, cluster, workflow_partitions) }
     }
 
     /// Makes the catalog of a client.
-    pub(crate) fn of_client(kv: Kv, client: Client, transport: Arc<dyn FetchTransport>) -> Self {
+    pub(crate) fn of_client(
+        kv: Kv,
+        client: Client,
+        transport: Arc<dyn FetchTransport>,
+        workflow_partitions: u32,
+    ) -> Self {
         Self {
             kv,
             client,
@@ -102,7 +107,7 @@ impl Catalog {
             cache: Arc::default(),
             schemas: Schemas::default(),
             counts: Arc::default(),
-            workflow_partitions: tiebeam_layout::WORKFLOW_PARTITIONS,
+            workflow_partitions,
         }
     }
 

@@ -109,12 +109,18 @@ impl NodeTopics {
 }
 
 /// Makes the topics of a client called `name`, which isn't a node.
-pub fn topics_of_client(name: &str, kv: Kv, client: Client, connector: Arc<AdminConnector>) -> Topics {
+pub fn topics_of_client(
+    name: &str,
+    kv: Kv,
+    client: Client,
+    connector: Arc<AdminConnector>,
+    workflow_partitions: u32,
+) -> Topics {
     // Several programs may use the same certificate at once, so a producer named after it would fence the others.
     let producer = format!("{TEMPORARY_PREFIX}{:016x}", tiebeam_world::random());
     let health = Arc::new(OfflineClient::new(Arc::clone(&connector)));
     let transport = Arc::new(ClientTransport { connector });
-    let catalog = Arc::new(Catalog::of_client(kv.clone(), client.clone(), transport.clone()));
+    let catalog = Arc::new(Catalog::of_client(kv.clone(), client.clone(), transport.clone(), workflow_partitions));
     let coordinator = Arc::new(KvCoordinator::new(kv.clone(), catalog.clone(), name));
     let topics = Topics::new(client, transport, catalog, coordinator, producer);
     topics.set_health_source(health);

@@ -24,7 +24,12 @@ impl FetchTransport for NoPeers {
 fn unconnected_topics() -> Topics {
     let client = Client::new(Mesh::default().of(NodeId(1), Role::Core));
     let kv = Kv::new(client.clone(), Route { group: GroupId::META, replicas: vec![NodeId(1)] });
-    let catalog = Arc::new(Catalog::of_client(kv.clone(), client.clone(), Arc::new(NoPeers)));
+    let catalog = Arc::new(Catalog::of_client(
+        kv.clone(),
+        client.clone(),
+        Arc::new(NoPeers),
+        tiebeam_layout::WORKFLOW_PARTITIONS,
+    ));
     let coordinator = Arc::new(KvCoordinator::new(kv, catalog.clone(), "test"));
     Topics::new(client, Arc::new(NoPeers), catalog, coordinator, "test".to_owned())
 }
