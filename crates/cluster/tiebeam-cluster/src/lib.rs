@@ -85,7 +85,7 @@ pub use cluster::confined::{CheckedRequestError, ConfinedEdges};
 #[doc(hidden)]
 pub use cluster::frames::place_requests;
 #[doc(hidden)]
-pub use cluster::tiers::workflow_partitions;
+pub use cluster::tiers::{nodes_with_other_partitions, workflow_partitions};
 pub use cluster::{Cluster, MemberEvents, StartError};
 pub use config::{Config, EdgeTopology};
 #[doc(hidden)]

@@ -250,6 +250,13 @@ impl Endpoint {
         self.local.set_first_epoch(first);
     }
 
+    /// Returns the nodes that were refused in their latest handshake, for another number of partitions of workflows.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn nodes_with_other_partitions(&self) -> Vec<Identity> {
+        self.local.nodes_with_other_partitions()
+    }
+
     /// Returns the value of [`Endpoint::set_first_epoch`].
     #[doc(hidden)]
     #[must_use]

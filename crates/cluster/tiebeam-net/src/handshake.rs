@@ -146,7 +146,7 @@ impl Candidate {
         };
 
         local.config.tier.check_peer(&local.identity, &leaf.identity, agreed.features)?;
-        local.config.workflow_partitions.check_peer(&local.identity, &leaf.identity, agreed.features)?;
+        local.check_partitions(&leaf.identity, agreed.features)?;
         Ok((binding, hello, agreed))
     }
 

@@ -1,16 +1,18 @@
 //! The identity, credentials and settings with which a node performs handshakes.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
+use tiebeam_wire::{NodeId, Role};
 use tiebeam_world::lock;
 use tokio::sync::watch;
 
 use crate::hello::Hello;
 use crate::refusal::{LogLine, Refusal};
 use crate::refusal_log::{RefusalLog, RefusalPeer};
-use crate::version::ProtocolSupport;
+use crate::version::{Features, ProtocolSupport};
 use crate::{Config, Cookie, Credentials, DenyList, Identity, tls};
 
 #[derive(Debug)]
@@ -25,6 +27,8 @@ pub(crate) struct LocalNode {
     /// The first epoch of the cluster whose data this node has; 0 if it knows none.
     first_epoch: AtomicU64,
     refusals: Mutex<RefusalLog>,
+    /// The nodes whose latest handshake had another number of partitions. The number of certificates limits them.
+    with_other_partitions: Mutex<BTreeMap<NodeId, Identity>>,
 }
 
 /// The credentials and cookies that a node uses in handshakes.
@@ -85,6 +89,7 @@ impl LocalNode {
             denied,
             first_epoch: AtomicU64::new(0),
             refusals: Mutex::new(RefusalLog::new()),
+            with_other_partitions: Mutex::default(),
         }
     }
 
@@ -94,6 +99,26 @@ impl LocalNode {
 
     pub(crate) fn set_first_epoch(&self, first: u64) {
         self.first_epoch.store(first, Ordering::Release);
+    }
+
+    /// Checks that an authenticated peer has this node's number of partitions, and remembers a node that hasn't.
+    pub(crate) fn check_partitions(&self, peer: &Identity, agreed: Features) -> Result<(), Refusal> {
+        let checked = self.config.workflow_partitions.check_peer(&self.identity, peer, agreed);
+        if peer.role == Role::Admin {
+            return checked;
+        }
+
+        let mut others = lock(&self.with_other_partitions);
+        if checked.is_ok() {
+            others.remove(&peer.node);
+        } else {
+            others.insert(peer.node, peer.clone());
+        }
+        checked
+    }
+
+    pub(crate) fn nodes_with_other_partitions(&self) -> Vec<Identity> {
+        lock(&self.with_other_partitions).values().cloned().collect()
     }
 
     pub(crate) fn handshake_config(&self) -> Arc<HandshakeConfig> {

@@ -1,6 +1,6 @@
 //! The subsystems that the programs of other nodes have.
 
-use tiebeam_net::Tier;
+use tiebeam_net::{Identity, Tier};
 use tiebeam_wire::{NodeId, Role};
 
 use super::Cluster;
@@ -27,4 +27,10 @@ impl Cluster {
 #[must_use]
 pub fn workflow_partitions(cluster: &Cluster) -> u32 {
     cluster.node.config.net.workflow_partitions.get()
+}
+
+/// Returns the nodes that can't connect because they have another number of partitions.
+#[must_use]
+pub fn nodes_with_other_partitions(cluster: &Cluster) -> Vec<Identity> {
+    cluster.node.endpoint.nodes_with_other_partitions()
 }

@@ -23,10 +23,11 @@ use tiebeam_cluster::RequestError;
 use tiebeam_subsystem::{Branch, Check, CheckError, Context, ReplicaError, Replicas, Subsystem, Tree, Unready, task};
 use tiebeam_wire::{GroupId, NodeId, Role, codec};
 
+use self::decision::Refusal;
 use self::founder::{Founder, POSSIBLE, REFUSED};
 use self::message::FORMAT;
 pub(crate) use self::message::Request as FoundingRequest;
-use self::survey::Knowledge;
+use self::survey::{Answer, Knowledge};
 use super::setup::Setup;
 use crate::join_tokens::{self, FIRST_ASSIGNED_ID};
 use crate::lost_cores::LostCores;
@@ -181,7 +182,7 @@ impl Founding {
         let core = match other {
             _ if replicas.groups().takes_part_in(GroupId::META) => &*self.context.name,
             Some(other) => other.name.as_str(),
-            None => return Ok(()),
+            None => return check_that_all_were_asked(&answers),
         };
         Err(Problem::conflict(format!(
             "cluster is already founded, and {core} has its data; hint: tiebeam cluster recover continues from the \
@@ -285,6 +286,16 @@ impl Subsystem for Founding {
             .with(move |_, _: FoundCluster| to_found.clone().found())
             .with(move |_, _: ForbidFounding| to_forbid.clone().forbid())
     }
+}
+
+/// Fails if a node that may have data can't connect.
+fn check_that_all_were_asked(answers: &[Answer]) -> Result<(), Problem> {
+    let Some(node) = answers.iter().find(|answer| answer.knowledge == Knowledge::OtherPartitions) else {
+        return Ok(());
+    };
+
+    let refusal = Refusal::OtherPartitions(node.name.clone());
+    Err(Problem::conflict(format!("this core {refusal}; hint: {}", refusal.remedy())))
 }
 
 fn is_earlier_release(error: &RequestError) -> bool {

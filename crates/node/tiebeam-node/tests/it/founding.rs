@@ -90,6 +90,27 @@ async fn empty_founders_wait_for_their_volumes_while_an_edge_knows_the_cluster()
     join_all(cores.into_iter().chain([edge]).map(Node::stop)).await;
 }
 
+/// The two refuse each other's handshakes, so the core can't ask the edge what it knows.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_founder_waits_while_an_edge_has_another_number_of_partitions() {
+    let dir = tempfile::tempdir().unwrap();
+    let [mut core_config, mut edge_config] = configs(dir.path(), 1, 1).try_into().unwrap();
+    core_config.cluster.seeds = vec![edge_config.listen.quic.to_string()];
+    edge_config.cluster.workflow_partitions = 32;
+    let edge = start(&edge_config).await;
+
+    let core = start(&core_config).await;
+    until_unready(&core, "edge-1 has another cluster.workflow_partitions").await;
+    let refusal = core.admin_client().send(FoundCluster::new()).await.unwrap_err();
+    assert!(refusal.to_string().contains("edge-1 has another"), "{refusal}");
+
+    edge.stop().await;
+    edge_config.cluster.workflow_partitions = core_config.cluster.workflow_partitions;
+    let edge = start(&edge_config).await;
+    write_greeting(&edge).await;
+    join_all([core, edge].map(Node::stop)).await;
+}
+
 /// Fails if the empty cores announce their starts. Their volumes would then count as older copies, and never vote again.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn majority_returns_with_its_volumes_after_a_start_without_them() {

@@ -40,6 +40,8 @@ pub(super) enum Refusal {
     HasData(String),
     /// The member with this name has been in the cluster.
     Remembers(String),
+    /// The node with this name has another number of partitions of workflows, perhaps that of an existing cluster.
+    OtherPartitions(String),
     /// This mark exists.
     Marked(PathBuf),
 }
@@ -50,6 +52,10 @@ impl Refusal {
             Self::HasData(_) => {
                 "it rejoins while a majority of the voters has the data; otherwise start the cores with their data \
                  directories, or run tiebeam cluster recover if those are lost"
+            }
+            Self::OtherPartitions(_) => {
+                "give all nodes the same number, which is that of the existing cluster if there is one; if that node \
+                 is gone, restart this core"
             }
             Self::Remembers(_) | Self::Marked(_) => {
                 "start the cores with their data directories, and let them reach each other; to begin an empty \
@@ -65,6 +71,7 @@ impl fmt::Display for Refusal {
         match self {
             Self::HasData(core) => write!(f, "{core} has the data of the existing one"),
             Self::Remembers(member) => write!(f, "{member} knows the existing one"),
+            Self::OtherPartitions(node) => write!(f, "{node} has another cluster.workflow_partitions"),
             Self::Marked(mark) => write!(f, "the file {} forbids it", mark.display()),
         }
     }
@@ -75,6 +82,8 @@ impl fmt::Display for Refusal {
 pub(super) struct Decision {
     /// The first member that knew the cluster. It still counts when it has gone.
     witness: Option<String>,
+    /// The names of the nodes that had another number of partitions. Each counts until it has answered.
+    with_other_partitions: BTreeMap<NodeId, String>,
     /// Since when each member that is up has been silent.
     silent_since: BTreeMap<NodeId, Instant>,
 }
@@ -93,6 +102,9 @@ impl Decision {
         {
             return Verdict::Refuse(Refusal::Remembers(witness.clone()));
         }
+        if let Some(name) = self.with_other_partitions.values().next() {
+            return Verdict::Refuse(Refusal::OtherPartitions(name.clone()));
+        }
 
         match authority {
             Authority::Forbidden(mark) => Verdict::Refuse(Refusal::Marked(mark.clone())),
@@ -107,9 +119,15 @@ impl Decision {
 
         for answer in answers {
             match answer.knowledge {
-                Knowledge::Nothing => {}
+                Knowledge::Nothing => {
+                    self.with_other_partitions.remove(&answer.node);
+                }
                 Knowledge::Memory | Knowledge::Log(_) => {
+                    self.with_other_partitions.remove(&answer.node);
                     self.witness.get_or_insert_with(|| answer.name.clone());
+                }
+                Knowledge::OtherPartitions => {
+                    self.with_other_partitions.insert(answer.node, answer.name.clone());
                 }
                 Knowledge::Unknown => {
                     let since = silent_before.get(&answer.node).copied().unwrap_or(now);
@@ -155,6 +173,17 @@ mod tests {
         assert_eq!(decision.decide(&Authority::Permit, &answer(Knowledge::Memory), now), refused);
         assert_eq!(decision.decide(&Authority::Permit, &[], now), refused, "the member has gone");
         assert_eq!(decision.decide(&Authority::Operator, &answer(Knowledge::Memory), now), Verdict::Found);
+    }
+
+    #[test]
+    fn node_with_other_partitions_holds_the_founding_until_it_has_answered() {
+        let now = tiebeam_world::now();
+        let refused = Verdict::Refuse(Refusal::OtherPartitions("four".to_owned()));
+        let mut decision = Decision::default();
+
+        assert_eq!(decision.decide(&Authority::Permit, &answer(Knowledge::OtherPartitions), now), refused);
+        assert_eq!(decision.decide(&Authority::Operator, &[], now), refused, "the node restarts");
+        assert_eq!(decision.decide(&Authority::Permit, &answer(Knowledge::Nothing), now), Verdict::Found);
     }
 
     #[test]

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use futures::future::join_all;
 use tiebeam_cluster::{Cluster, Member, RequestError};
 use tiebeam_log::Groups;
+use tiebeam_net::Identity;
 use tiebeam_wire::{GroupId, NodeId, Role};
 
 use super::message::Request;
@@ -21,6 +22,8 @@ pub(super) enum Knowledge {
     Log(BTreeSet<NodeId>),
     /// It is starting, or didn't answer.
     Unknown,
+    /// It can't be asked, because it has another number of partitions of workflows.
+    OtherPartitions,
 }
 
 #[derive(Clone, Debug)]
@@ -37,13 +40,18 @@ pub(super) fn others_up(cluster: &Cluster) -> Vec<Member> {
     members
 }
 
-/// Returns the answers of all other members that are up.
+/// Returns the answers of all other members that are up, or that would be with this core's number of partitions.
 pub(super) async fn ask_all(cluster: &Cluster, groups: &Groups) -> Vec<Answer> {
     let answers = others_up(cluster).into_iter().map(|member| async move {
         let knowledge = ask(cluster, groups, &member).await;
         Answer { node: member.node, name: member.name, knowledge }
     });
-    join_all(answers).await
+    let mut answers = join_all(answers).await;
+
+    for Identity { node, name, .. } in tiebeam_cluster::nodes_with_other_partitions(cluster) {
+        answers.push(Answer { node, name, knowledge: Knowledge::OtherPartitions });
+    }
+    answers
 }
 
 async fn ask(cluster: &Cluster, groups: &Groups, member: &Member) -> Knowledge {
