@@ -199,9 +199,12 @@ fn run_seed(cli: &Cli, seed: u64) -> anyhow::Result<ExitCode> {
     let default = plan(set, seed);
     let nodes = cli.nodes.unwrap_or(default.nodes);
     let cores = cli.cores.or(cli.nodes).unwrap_or(default.cores);
+    // The faults erase disks, which only a cluster with three voters survives.
+    let spares = default.spares.min(cores.saturating_sub(3) as usize);
     let plan = Plan {
         nodes,
         cores,
+        spares,
         faults_until_s: cli.faults.unwrap_or(default.faults_until_s),
         level: cli.level,
         bottleneck: cli.bottleneck(),

@@ -48,6 +48,13 @@ fn whole_nodes_keep_their_records_and_end_their_workflows() {
     assert!(output.status.success());
 }
 
+/// The seed has two spares among five cores. Among three, they would leave one voter, whose disk the faults erase.
+#[test]
+fn fewer_cores_have_fewer_spares() {
+    let output = sim(&["--seed", "9006", "--nodes", "4", "--cores", "3", "--faults", "12", "--workloads", "durable"]);
+    assert!(output.status.success(), "{}", output_text(&output));
+}
+
 #[test]
 fn transfers_among_durable_actors_happen_once() {
     let output = sim(&["--seeds", "1", "--from", "1", "--faults", "20", "--workloads", "durable"]);
