@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU32, AtomicU64, AtomicUsize};
-use std::sync::{Arc, Mutex, RwLock};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -44,7 +44,7 @@ use tiebeam_registry::tasks::TasksContext;
 use tiebeam_registry::watch::{MonitorHandle, WatchError};
 use tiebeam_services::Services;
 use tiebeam_wire::{ClusterVersion, Incarnation, NodeId, Role};
-use tiebeam_world::{ClusterClock, lock, write_lock};
+use tiebeam_world::{ClusterClock, ReadMostly, lock};
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, mpsc, watch};
 
@@ -318,7 +318,7 @@ impl Cluster {
     /// them again.
     #[doc(hidden)]
     pub fn refuse_clients(&self, reason: Option<&'static str>) {
-        *write_lock(&self.node.client_refusal) = reason;
+        *self.node.client_refusal.write() = reason;
     }
 
     /// Returns whether a live core names `reason` among those why it isn't ready.
@@ -725,8 +725,8 @@ impl Cluster {
             node.version.send_modify(|version| version.stopped = true);
 
             // Handlers may hold this cluster, which would then never be dropped.
-            write_lock(&node.handlers).clear();
-            write_lock(&node.frame_handlers).clear();
+            node.handlers.write().clear();
+            node.frame_handlers.write().clear();
             node.confinement.clear();
         })
     }
@@ -766,12 +766,12 @@ impl Node {
             me,
             endpoint,
             system,
-            handlers: RwLock::default(),
+            handlers: ReadMostly::default(),
             request_placers: RequestPlacers::default(),
-            client_refusal: RwLock::default(),
-            frame_handlers: RwLock::default(),
+            client_refusal: ReadMostly::default(),
+            frame_handlers: ReadMostly::default(),
             confinement: Confinement::default(),
-            sessions: RwLock::default(),
+            sessions: ReadMostly::default(),
             view: Mutex::new(MembershipView::new(dialler)),
             version: watch::Sender::new(MembershipVersion::default()),
             pair_locks: Mutex::default(),
@@ -786,7 +786,7 @@ impl Node {
             voters,
             quorum,
             info,
-            first_epochs: RwLock::default(),
+            first_epochs: ReadMostly::default(),
             cluster_version: AtomicU32::new(ClusterVersion::V2.0),
             expects_version: watch::Sender::new(false),
             clock: ClusterClock::default(),

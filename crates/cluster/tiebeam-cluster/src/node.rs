@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
-use std::ops::Deref;
+use std::ops::{Deref, DerefMut};
 use std::sync::atomic::{AtomicU32, AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -19,7 +19,7 @@ use tiebeam_placement::voters::VotersCell;
 use tiebeam_registry::context::MembershipVersion;
 use tiebeam_registry::request::{PeerIdentity, RequestHandler};
 use tiebeam_wire::{ClusterVersion, Incarnation, Instant, NodeId, Role};
-use tiebeam_world::{ClusterClock, lock, read_lock, write_lock};
+use tiebeam_world::{ClusterClock, ReadMostly, lock};
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, mpsc, watch};
 
@@ -101,18 +101,18 @@ pub(crate) struct Node {
     pub(crate) system: System,
 
     /// The handlers of other nodes' requests.
-    pub(crate) handlers: RwLock<BTreeMap<Service, RequestHandler>>,
+    pub(crate) handlers: ReadMostly<BTreeMap<Service, RequestHandler>>,
     pub(crate) request_placers: RequestPlacers,
     /// Why only cores may use the data of this node; none if all members and programs may.
-    pub(crate) client_refusal: RwLock<Option<&'static str>>,
+    pub(crate) client_refusal: ReadMostly<Option<&'static str>>,
     /// The handlers of other nodes' frames, for services that this crate doesn't implement itself.
-    pub(crate) frame_handlers: RwLock<BTreeMap<Service, FrameHandler>>,
+    pub(crate) frame_handlers: ReadMostly<BTreeMap<Service, FrameHandler>>,
     /// The rules for confined edges, whose requests never reach `handlers` unchecked.
     pub(crate) confinement: Confinement,
 
     /// The connection to each connected member. Held for reading while a frame is queued, so that nothing is queued on
     /// a session after its removal.
-    pub(crate) sessions: RwLock<BTreeMap<NodeId, Arc<Session>>>,
+    pub(crate) sessions: ReadMostly<BTreeMap<NodeId, Arc<Session>>>,
     pub(crate) view: Mutex<MembershipView>,
     /// Changes whenever subscribers must read `view` again.
     pub(crate) version: watch::Sender<MembershipVersion>,
@@ -140,7 +140,7 @@ pub(crate) struct Node {
     /// The number of the [`ClusterVersion`].
     pub(crate) cluster_version: AtomicU32,
     /// The first epochs that cores have named in their handshakes. They tell the data of two clusters apart.
-    pub(crate) first_epochs: RwLock<FirstEpochs>,
+    pub(crate) first_epochs: ReadMostly<FirstEpochs>,
     /// Whether `cluster_version` is only the default, and a core is about to tell the real one.
     pub(crate) expects_version: watch::Sender<bool>,
     pub(crate) clock: ClusterClock,
@@ -171,7 +171,7 @@ impl Node {
     /// Returns whether the first epochs of this node and of `peer` are both known, and differ.
     pub(crate) fn is_foreign(&self, peer: NodeId) -> bool {
         let Some(own) = self.endpoint.first_epoch() else { return false };
-        read_lock(&self.first_epochs).get(peer).is_some_and(|theirs| theirs != own)
+        self.first_epochs.read().get(peer).is_some_and(|theirs| theirs != own)
     }
 
     /// Refuses `node` as a removed one, whatever deny list is set later.
@@ -287,21 +287,21 @@ impl Node {
         lock(&self.view)
     }
 
-    pub(crate) fn sessions(&self) -> RwLockReadGuard<'_, BTreeMap<NodeId, Arc<Session>>> {
-        read_lock(&self.sessions)
+    pub(crate) fn sessions(&self) -> impl Deref<Target = BTreeMap<NodeId, Arc<Session>>> {
+        self.sessions.read()
     }
 
-    pub(crate) fn sessions_mut(&self) -> RwLockWriteGuard<'_, BTreeMap<NodeId, Arc<Session>>> {
-        write_lock(&self.sessions)
+    pub(crate) fn sessions_mut(&self) -> impl DerefMut<Target = BTreeMap<NodeId, Arc<Session>>> {
+        self.sessions.write()
     }
 
     pub(crate) fn handler(&self, service: Service) -> Option<RequestHandler> {
-        read_lock(&self.handlers).get(&service).cloned()
+        self.handlers.read().get(&service).cloned()
     }
 
     /// Installs the handler of a service and replaces an earlier one.
     pub(crate) fn serve(&self, service: Service, handler: RequestHandler) {
-        write_lock(&self.handlers).insert(service, handler);
+        self.handlers.write().insert(service, handler);
     }
 
     /// Wakes subscribers, so that they read the state again.

@@ -1,25 +1,25 @@
 //! Lets a service choose the thread for each request of another node, before a task is spawned for it.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, RwLock};
+use std::sync::Arc;
 
 use tiebeam_net::Service;
+use tiebeam_world::ReadMostly;
 use tiebeam_world::shards::TaskGroup;
-use tiebeam_world::{read_lock, write_lock};
 
 /// Returns the group that handles the request with this body; without one, the workers do. It must not wait, since it
 /// runs on a thread that receives.
 pub type RequestPlacer = Arc<dyn Fn(&[u8]) -> Option<TaskGroup> + Send + Sync>;
 
 #[derive(Default)]
-pub(crate) struct RequestPlacers(RwLock<BTreeMap<Service, RequestPlacer>>);
+pub(crate) struct RequestPlacers(ReadMostly<BTreeMap<Service, RequestPlacer>>);
 
 impl RequestPlacers {
     pub(crate) fn set(&self, service: Service, placer: RequestPlacer) {
-        write_lock(&self.0).insert(service, placer);
+        self.0.write().insert(service, placer);
     }
 
     pub(crate) fn place(&self, service: Service, body: &[u8]) -> Option<TaskGroup> {
-        read_lock(&self.0).get(&service).and_then(|placer| placer(body))
+        self.0.read().get(&service).and_then(|placer| placer(body))
     }
 }

@@ -77,6 +77,8 @@ pub(crate) struct Connections(Arc<Inner>);
 #[derive(Debug)]
 struct Inner {
     limit: ConnectionLimit<LongestIdle>,
+    /// A counter that orders the moments at which connections became idle.
+    moments: AtomicU64,
     refused: AtomicU64,
     refusals: Refusals,
     /// The share of the connections for calls of services, whose streams would otherwise keep administrators out.
@@ -89,18 +91,18 @@ struct Inner {
 }
 
 /// Makes room by closing the connection that has been idle for longest.
-#[derive(Debug, Default)]
-struct LongestIdle {
-    /// A counter that orders the moments at which connections became idle.
-    last_moment: u64,
-}
+#[derive(Debug)]
+struct LongestIdle;
 
 #[derive(Debug)]
 struct Connection {
-    /// When the connection became idle, as a value of the counter. None while a request is being served.
-    idle: Option<u64>,
+    /// The moment at which the connection became idle, or [`BUSY`]. Requests set it without the limit's lock.
+    idle_since: Arc<AtomicU64>,
     close: Arc<Notify>,
 }
+
+/// Stands in for the moment while a connection serves a request.
+const BUSY: u64 = u64::MAX;
 
 /// A connection with or without encryption.
 trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
@@ -120,7 +122,8 @@ impl Connections {
         let max = max.max(1);
         let service_calls_max = (max - max / 4).min(Semaphore::MAX_PERMITS);
         Self(Arc::new(Inner {
-            limit: ConnectionLimit::new(max, LongestIdle::default()),
+            limit: ConnectionLimit::new(max, LongestIdle),
+            moments: AtomicU64::new(0),
             refused: AtomicU64::new(0),
             refusals: Refusals::new(REFUSALS_MAX),
             service_calls: Arc::new(Semaphore::new(service_calls_max)),
@@ -235,17 +238,21 @@ impl Connections {
     /// Acquires a slot for a new connection, if necessary from an idle one. Returns none if all are busy.
     fn acquire_slot(&self) -> Option<ConnectionSlot> {
         let close = Arc::new(Notify::new());
-        let describe =
-            |eviction: &mut LongestIdle| Connection { idle: Some(eviction.next_moment()), close: Arc::clone(&close) };
-        let slot = self.0.limit.admit(describe)?;
-        Some(ConnectionSlot { slot, connections: self.clone(), close, _tracked: self.drain().track() })
-    }
-}
+        let idle_since = Arc::new(AtomicU64::new(self.next_moment()));
+        let connection = Connection { idle_since: Arc::clone(&idle_since), close: Arc::clone(&close) };
 
-impl LongestIdle {
-    const fn next_moment(&mut self) -> u64 {
-        self.last_moment += 1;
-        self.last_moment
+        let slot = self.0.limit.admit(|_| connection)?;
+        Some(ConnectionSlot {
+            _slot: slot,
+            connections: self.clone(),
+            idle_since,
+            close,
+            _tracked: self.drain().track(),
+        })
+    }
+
+    fn next_moment(&self) -> u64 {
+        self.0.moments.fetch_add(1, Ordering::Relaxed)
     }
 }
 
@@ -253,8 +260,9 @@ impl Eviction for LongestIdle {
     type Connection = Connection;
 
     fn choose(&mut self, open: &BTreeMap<ConnectionId, Connection>) -> Option<ConnectionId> {
-        let idle = open.iter().filter_map(|(id, connection)| Some((connection.idle?, *id)));
-        idle.min().map(|(_, id)| id)
+        let moments = open.iter().map(|(id, connection)| (connection.idle_since.load(Ordering::Relaxed), *id));
+        let (moment, id) = moments.min()?;
+        (moment != BUSY).then_some(id)
     }
 
     fn close(connection: Connection) {
@@ -267,8 +275,9 @@ impl Eviction for LongestIdle {
 #[derive(Debug)]
 struct ConnectionSlot {
     /// The first field, so that the slot is free when a server that stops sees the connection end.
-    slot: Slot<LongestIdle>,
+    _slot: Slot<LongestIdle>,
     connections: Connections,
+    idle_since: Arc<AtomicU64>,
     close: Arc<Notify>,
     _tracked: watch::Receiver<bool>,
 }
@@ -277,17 +286,14 @@ struct ConnectionSlot {
 #[derive(Debug)]
 struct ActiveRequest {
     connections: Connections,
-    id: ConnectionId,
+    idle_since: Arc<AtomicU64>,
     service_call: Option<Arc<OwnedSemaphorePermit>>,
 }
 
 impl ActiveRequest {
     fn new(slot: &ConnectionSlot) -> Self {
-        let id = slot.slot.id();
-        if let Some(connection) = slot.connections.0.limit.lock().connection_mut(id) {
-            connection.idle = None;
-        }
-        Self { connections: slot.connections.clone(), id, service_call: None }
+        slot.idle_since.store(BUSY, Ordering::Relaxed);
+        Self { connections: slot.connections.clone(), idle_since: Arc::clone(&slot.idle_since), service_call: None }
     }
 
     /// Returns whether the request may run. A call of a service counts until its answer or its upgrade has ended.
@@ -303,11 +309,7 @@ impl ActiveRequest {
 
 impl Drop for ActiveRequest {
     fn drop(&mut self) {
-        let mut open = self.connections.0.limit.lock();
-        let now = open.eviction.next_moment();
-        if let Some(connection) = open.connection_mut(self.id) {
-            connection.idle = Some(now);
-        }
+        self.idle_since.store(self.connections.next_moment(), Ordering::Relaxed);
     }
 }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use tiebeam_actor::{Supervisor, System};
 use tiebeam_cluster::services::{self, InstanceSpec, RegisterError, Registration, Services, WhenCutOff};
-use tiebeam_world::lock;
+use tiebeam_world::{ReadMostly, lock};
 
 use crate::backend::Backend;
 use crate::byte_stream::ByteStream;
@@ -41,7 +41,7 @@ pub(crate) type Name = (String, String);
 
 /// The registered endpoints of a node. Cheap to clone.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Endpoints(Arc<Mutex<BTreeMap<Name, Arc<Instance>>>>);
+pub(crate) struct Endpoints(Arc<ReadMostly<BTreeMap<Name, Arc<Instance>>>>);
 
 #[derive(Debug)]
 struct Instance {
@@ -90,7 +90,7 @@ impl Endpoint {
         }
         let spec = self.spec(service, id, version);
         // Keep the lock, so that the first call finds the instance.
-        let mut endpoints = lock(&self.endpoints.0);
+        let mut endpoints = self.endpoints.0.write();
         let guard = match self.instance.backend.actor {
             // The registry keeps only the pid, so the type of the address doesn't matter.
             Some(actor) => self.services.register(spec, &self.system.addr::<Supervisor>(actor)).map(|()| None)?,
@@ -123,7 +123,7 @@ impl Endpoint {
     /// Ends the registration. Calls that are running continue; those that arrive later go to other instances.
     pub fn deregister(&mut self) {
         let Some((name, _guard)) = self.registered.take() else { return };
-        let mut endpoints = lock(&self.endpoints.0);
+        let mut endpoints = self.endpoints.0.write();
         // The successor of an actor that has ended may have taken the name.
         if endpoints.get(&name).is_some_and(|instance| Arc::ptr_eq(instance, &self.instance)) {
             endpoints.remove(&name);
@@ -200,7 +200,7 @@ impl Endpoints {
     ///
     /// During an update, an instance of another version may be exposed, so the caller should try that.
     pub(crate) fn check_exposed(&self, name: &Name, is_exposed: fn(Exposure) -> bool) -> Result<(), Failure> {
-        let exposure = lock(&self.0).get(name).map(|instance| *lock(&instance.exposure));
+        let exposure = self.0.read().get(name).map(|instance| *lock(&instance.exposure));
         if exposure.is_some_and(is_exposed) {
             return Ok(());
         }
@@ -249,7 +249,7 @@ impl Endpoints {
 
     /// Counts the call under the lock, so that [`Endpoint::drain`] waits for every call that found the instance.
     fn begin(&self, name: &Name, phase: Phase) -> Result<(Arc<Instance>, RunningCall), Failure> {
-        let endpoints = lock(&self.0);
+        let endpoints = self.0.read();
         let instance = endpoints.get(name).ok_or_else(|| Failure::Busy("it takes no more calls".to_owned()))?;
         Ok((Arc::clone(instance), instance.meter.begin(phase)?))
     }

@@ -1,10 +1,10 @@
 //! Holds the latest sample and its alarms.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, RwLock};
+use std::sync::Arc;
 
 use tiebeam_metrics::Scrape;
-use tiebeam_world::{read_lock, write_lock};
+use tiebeam_world::ReadMostly;
 
 use crate::alarm::{Alarm, Level, Overloaded, Thresholds};
 use crate::usage::{Capacity, Resource, Usage};
@@ -22,7 +22,7 @@ use crate::usage::{Capacity, Resource, Usage};
 /// assert_eq!(refusal.to_string(), "node is overloaded: 95 of 100 MiB of memory are in use");
 /// ```
 #[derive(Clone, Debug, Default)]
-pub struct ResourceMonitor(Arc<RwLock<State>>);
+pub struct ResourceMonitor(Arc<ReadMostly<State>>);
 
 #[derive(Debug, Default)]
 struct State {
@@ -44,25 +44,25 @@ impl ResourceMonitor {
     /// Uses `thresholds` from the next sample on.
     #[doc(hidden)]
     pub fn set_thresholds(&self, thresholds: Thresholds) {
-        write_lock(&self.0).thresholds = thresholds;
+        self.0.write().thresholds = thresholds;
     }
 
     /// Returns what the node may use. All values are 0 before the first sample, and so in a simulation.
     #[must_use]
     pub fn capacity(&self) -> Capacity {
-        read_lock(&self.0).capacity
+        self.0.read().capacity
     }
 
     /// Returns how much of that is in use.
     #[must_use]
     pub fn usage(&self) -> Usage {
-        read_lock(&self.0).usage
+        self.0.read().usage
     }
 
     /// Returns the alarms, at most one for each resource.
     #[must_use]
     pub fn alarms(&self) -> Vec<Alarm> {
-        read_lock(&self.0).alarms.values().copied().collect()
+        self.0.read().alarms.values().copied().collect()
     }
 
     /// Checks whether the node takes new work.
@@ -70,13 +70,13 @@ impl ResourceMonitor {
     /// # Errors
     /// [`Overloaded`] while memory or file handles are about to run out.
     pub fn admit(&self) -> Result<(), Overloaded> {
-        read_lock(&self.0).refusal().map_or(Ok(()), |alarm| Err(Overloaded { alarm }))
+        self.0.read().refusal().map_or(Ok(()), |alarm| Err(Overloaded { alarm }))
     }
 
     /// Takes a sample, and logs the alarms that begin or end with it. A [`Sampler`](crate::Sampler) calls this.
     #[doc(hidden)]
     pub fn record(&self, capacity: Capacity, usage: Usage) {
-        let mut state = write_lock(&self.0);
+        let mut state = self.0.write();
         let was_refusing = state.refusal().is_some();
         state.capacity = capacity;
         state.usage = usage;
@@ -109,7 +109,7 @@ impl ResourceMonitor {
     /// Writes the monitor's metrics.
     #[doc(hidden)]
     pub fn measure(&self, scrape: &mut Scrape) {
-        let state = read_lock(&self.0);
+        let state = self.0.read();
         let State { capacity, usage, alarms, overloads, .. } = &*state;
 
         let help = "Memory of the node's container, or else of its machine, that the kernel can't reclaim.";

@@ -41,7 +41,7 @@ pub use self::cluster_clock::{CLOCK_SKEW_MAX, ClusterClock};
 #[allow(deprecated, reason = "programs may still use these names")]
 pub use self::deprecated::{block_here, clock, give_way, give_way_if_busy, give_way_if_due, moved};
 pub use self::error_text::{error_chain, panic_message};
-pub use self::locks::{lock, read_lock, write_lock};
+pub use self::locks::{ReadMostly, lock, read_lock, write_lock};
 pub use self::mutation::mutation;
 pub use self::thread_yield::{
     count_transferred, shorten_time_slices, yield_thread, yield_thread_if_busy, yield_thread_if_due,

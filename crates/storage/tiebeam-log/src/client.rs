@@ -18,7 +18,7 @@ mod attempt;
 use std::collections::HashMap;
 use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -27,7 +27,7 @@ use futures::future::BoxFuture;
 use tiebeam_cluster::Exclusions;
 use tiebeam_resilience::Backoff;
 use tiebeam_wire::{ClusterVersion, GroupId, NodeId, codec};
-use tiebeam_world::{ClusterClock, lock};
+use tiebeam_world::{ClusterClock, ReadMostly};
 
 use self::attempt::{Attempt, AttemptError, Deadline, Limits};
 use crate::message::{COMMAND_BYTES_MAX, GroupReply, Kind, WIRE_VERSION, envelope, open_envelope};
@@ -130,7 +130,7 @@ pub struct Client {
     /// Finds the current replicas of a group, if set.
     locator: Arc<OnceLock<Locator>>,
     /// The node that last answered as the leader of each group. A failed attempt removes it.
-    leaders: Arc<Mutex<HashMap<GroupId, NodeId>>>,
+    leaders: Arc<ReadMostly<HashMap<GroupId, NodeId>>>,
     /// The number of attempts without an outcome that were repeated.
     retries: Arc<AtomicU64>,
 }
@@ -438,7 +438,7 @@ impl Client {
     /// Returns the node that led `group` when it last answered.
     #[must_use]
     pub fn leader_hint(&self, group: GroupId) -> Option<NodeId> {
-        lock(&self.leaders).get(&group).copied()
+        self.leaders.read().get(&group).copied()
     }
 
     /// Sends a request to the leader, and retries until `timeout`. The future is boxed, so that it is compiled here and
@@ -625,7 +625,11 @@ impl Client {
 
     /// Sets the node that gets the next request for `group` first. With `None`, that is the group's first replica.
     fn remember_leader(&self, group: GroupId, leader: Option<NodeId>) {
-        let mut leaders = lock(&self.leaders);
+        if self.leader_hint(group) == leader {
+            return;
+        }
+
+        let mut leaders = self.leaders.write();
         match leader {
             Some(leader) => leaders.insert(group, leader),
             None => leaders.remove(&group),

@@ -15,7 +15,7 @@ mod timer_delays;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, RwLock};
+use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -24,7 +24,7 @@ use tiebeam_metrics::{Histogram, Scrape};
 use tiebeam_storage::{SnapshotStore, Wal};
 use tiebeam_wire::{GroupId, NodeId, Role, codec};
 use tiebeam_world::shards::TaskGroup;
-use tiebeam_world::{TaskGuard, lock, read_lock, write_lock};
+use tiebeam_world::{ReadMostly, TaskGuard, lock};
 
 use self::disk::DiskWatch;
 pub use self::force::{ReplicaLog, ReplicaLogState};
@@ -97,7 +97,7 @@ struct Inner {
     /// See [`Parts::has_all_logs`].
     has_all_logs: Arc<AtomicBool>,
     verification: Mutex<Option<TaskGuard>>,
-    open: RwLock<BTreeMap<GroupId, Arc<Replica>>>,
+    open: ReadMostly<BTreeMap<GroupId, Arc<Replica>>>,
 }
 
 impl fmt::Debug for Groups {
@@ -173,7 +173,7 @@ impl Groups {
             starts,
             has_all_logs: Arc::default(),
             verification: Mutex::default(),
-            open: RwLock::new(BTreeMap::new()),
+            open: ReadMostly::default(),
         });
 
         for channel in [Channel::Raft, Channel::Group] {
@@ -191,7 +191,7 @@ impl Groups {
         let weak = Arc::downgrade(&inner);
         transport.on_loss(Arc::new(move |node| {
             if let Some(inner) = weak.upgrade() {
-                read_lock(&inner.open).values().for_each(|replica| replica.on_node_lost(node));
+                inner.open.read().values().for_each(|replica| replica.on_node_lost(node));
             }
         }));
         Self { inner }
@@ -217,7 +217,7 @@ impl Groups {
     ) -> Result<Group<S>, OpenError> {
         let inner = &self.inner;
         {
-            let open = read_lock(&inner.open);
+            let open = inner.open.read();
             if open.contains_key(&group) {
                 return Err(OpenError::Open(group));
             }
@@ -259,7 +259,7 @@ impl Groups {
     /// members that it was opened with; if it returns none, these members are to hold it. Returns the groups that this
     /// node leads and whose members differ from these nodes, for [`Groups::move_replicas`].
     pub fn set_holders(&self, holders: impl Fn(GroupId, &[NodeId]) -> Option<Holders>) -> Vec<Misplaced> {
-        let open = read_lock(&self.inner.open);
+        let open = self.inner.open.read();
         let set_holders = |(group, replica): (&GroupId, &Arc<Replica>)| {
             Some(Misplaced { group: *group, since: replica.set_holders(holders(*group, replica.founders()))? })
         };
@@ -277,7 +277,7 @@ impl Groups {
         let mut has_changed = false;
         let mut behind = 0;
         for Misplaced { group, since } in misplaced {
-            let replica = read_lock(&self.inner.open).get(&group).cloned();
+            let replica = self.inner.open.read().get(&group).cloned();
             let Some(replica) = replica else { continue };
 
             let members = members(group, replica.founders());
@@ -304,7 +304,7 @@ impl Groups {
     /// Returns whether any group still has a member on this node, according to the groups' leaders. If none has, the
     /// node can be removed. A group on the disk that isn't open counts as needed.
     pub fn is_needed(&self) -> BoxFuture<'_, bool> {
-        if self.stored().iter().any(|group| !read_lock(&self.inner.open).contains_key(group)) {
+        if self.stored().iter().any(|group| !self.inner.open.read().contains_key(group)) {
             return std::future::ready(true).boxed();
         }
         let ask = |replica: Arc<Replica>| async move { replica.is_needed().await }.boxed();
@@ -326,7 +326,7 @@ impl Groups {
     pub fn stop(&self) -> BoxFuture<'_, ()> {
         async move {
             drop(lock(&self.inner.verification).take());
-            let open = std::mem::take(&mut *write_lock(&self.inner.open));
+            let open = std::mem::take(&mut *self.inner.open.write());
             futures::future::join_all(open.values().map(|replica| replica.stop())).await;
             // Handles that still exist must not prevent an orderly end.
             let wal = Arc::clone(&self.inner.wal);
@@ -390,27 +390,27 @@ impl Groups {
     /// Returns the number of open replicas.
     #[must_use]
     pub fn count(&self) -> usize {
-        read_lock(&self.inner.open).len()
+        self.inner.open.read().len()
     }
 
     /// Returns the status of the node's replicas, in the order of their groups.
     #[must_use]
     pub fn status(&self) -> Vec<GroupStatus> {
-        let open = read_lock(&self.inner.open);
+        let open = self.inner.open.read();
         open.values().map(|replica| replica.status()).collect()
     }
 
     /// Returns the status of this node's replica of `group`, if it is open.
     #[must_use]
     pub fn status_of(&self, group: GroupId) -> Option<GroupStatus> {
-        read_lock(&self.inner.open).get(&group).map(|replica| replica.status())
+        self.inner.open.read().get(&group).map(|replica| replica.status())
     }
 
     /// Returns for each replica its group, the number of applied entries, and the CRC-32C of its encoded state. This
     /// takes as long as a snapshot of each. The numbers are reliable for groups that are idle. A replica that is
     /// installing a snapshot is left out.
     pub fn checksums(&self) -> BoxFuture<'static, Vec<(GroupId, u64, u32)>> {
-        let replicas: Vec<Arc<Replica>> = read_lock(&self.inner.open).values().cloned().collect();
+        let replicas: Vec<Arc<Replica>> = self.inner.open.read().values().cloned().collect();
         let checksum = |replica: Arc<Replica>| {
             let applied = *replica.shared.applied().borrow();
             (replica.id, applied, replica.shared.checksum())
@@ -425,14 +425,14 @@ impl Inner {
     fn open_replica(&self, group: GroupId, parts: Parts) -> BoxFuture<'_, Result<Arc<Replica>, OpenError>> {
         async move {
             let replica = Replica::open(group, parts).await?;
-            write_lock(&self.open).insert(group, Arc::clone(&replica));
+            self.open.write().insert(group, Arc::clone(&replica));
             Ok(replica)
         }
         .boxed()
     }
 
     fn replicas(&self) -> Vec<Arc<Replica>> {
-        read_lock(&self.open).values().cloned().collect()
+        self.open.read().values().cloned().collect()
     }
 
     /// Returns the other nodes that hold replicas of groups of this node.
@@ -440,7 +440,7 @@ impl Inner {
     /// There are none until a replica has taken part. If a start on an empty directory were announced before that,
     /// the node's real disk would count as an older copy although it lacks nothing.
     fn peers(&self) -> BTreeSet<NodeId> {
-        let open = read_lock(&self.open);
+        let open = self.open.read();
         if !open.values().any(|replica| replica.has_taken_part()) {
             return BTreeSet::new();
         }
@@ -451,7 +451,7 @@ impl Inner {
     fn task_group_for(&self, request: &[u8]) -> Option<TaskGroup> {
         match peek_envelope(request)? {
             (_, Kind::Heartbeats) => Some(self.heartbeat_tasks.clone()),
-            (group, _) => read_lock(&self.open).get(&group).map(|replica| replica.tasks().clone()),
+            (group, _) => self.open.read().get(&group).map(|replica| replica.tasks().clone()),
         }
     }
 
@@ -500,7 +500,7 @@ impl Inner {
             return self.find_committed(group, body).map_err(|error| error.to_string()).boxed();
         }
 
-        let replica = read_lock(&self.open).get(&group).cloned();
+        let replica = self.open.read().get(&group).cloned();
         let Some(replica) = replica else {
             tracing::debug!(%group, ?kind, from = %asker.node, "request refused, because the group isn't open here");
             return futures::future::ready(Err(format!("group {group} is not open on node {}", self.node))).boxed();
@@ -520,6 +520,11 @@ impl Inner {
                 .boxed()
             }
         };
+
+        // A read changes nothing. On its caller's thread it wakes no other, and leaves the group's thread to the writes.
+        if kind == Kind::Query {
+            return answer;
+        }
         async move { tasks.run("log.request", answer).await }.boxed()
     }
 
@@ -543,7 +548,7 @@ impl Inner {
         if asker.role != Role::Core || asker.node == self.node {
             return None;
         }
-        read_lock(&self.open).get(&GroupId::META).filter(|meta| meta.has_always_been_alone()).cloned()
+        self.open.read().get(&GroupId::META).filter(|meta| meta.has_always_been_alone()).cloned()
     }
 
     /// Passes each heartbeat to the replica of its group.
@@ -555,7 +560,7 @@ impl Inner {
 
         let answer = |heartbeat| match open_envelope(heartbeat) {
             Some((group, Kind::Append, body)) => {
-                let replica = read_lock(&self.open).get(&group).cloned();
+                let replica = self.open.read().get(&group).cloned();
                 let Some(replica) = replica else {
                     return futures::future::ready(Err(format!("group {group} is not open"))).boxed();
                 };

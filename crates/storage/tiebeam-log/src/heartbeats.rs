@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use tiebeam_wire::{GroupId, NodeId, codec};
-use tiebeam_world::lock;
 use tiebeam_world::shards::spawn_in_group;
+use tiebeam_world::{ReadMostly, lock};
 use tokio::sync::{Notify, oneshot};
 
 use crate::message::{Kind, WIRE_VERSION, envelope};
@@ -26,16 +26,20 @@ type Answer = Result<Bytes, TransportError>;
 /// A heartbeat, and the channel for its answer.
 type Heartbeat = (Bytes, oneshot::Sender<Answer>);
 
+/// The heartbeats that wait to be sent to one node.
+type Batch = Mutex<Vec<Heartbeat>>;
+
 /// Collects the heartbeats of a node's groups.
 pub(crate) struct HeartbeatBatcher {
     transport: Arc<dyn Transport>,
-    waiting: Mutex<HashMap<NodeId, Vec<Heartbeat>>>,
+    /// A node keeps its entry, which is small. Only cores get heartbeats.
+    batches: ReadMostly<HashMap<NodeId, Arc<Batch>>>,
     flush_now: Notify,
 }
 
 impl HeartbeatBatcher {
     pub(crate) fn new(transport: Arc<dyn Transport>) -> Arc<Self> {
-        Arc::new(Self { transport, waiting: Mutex::default(), flush_now: Notify::new() })
+        Arc::new(Self { transport, batches: ReadMostly::default(), flush_now: Notify::new() })
     }
 
     /// Sends a heartbeat with those of other groups, after at most `wait`.
@@ -48,8 +52,8 @@ impl HeartbeatBatcher {
     ) -> Answer {
         let (answer, answered) = oneshot::channel();
         let is_first = {
-            let mut waiting = lock(&self.waiting);
-            let batch = waiting.entry(to).or_default();
+            let batch = self.batch_for(to);
+            let mut batch = lock(&batch);
             batch.push((heartbeat, answer));
             batch.len() == 1
         };
@@ -60,10 +64,15 @@ impl HeartbeatBatcher {
         answered.await.unwrap_or(Err(TransportError::Unreachable(to)))
     }
 
+    fn batch_for(&self, node: NodeId) -> Arc<Batch> {
+        let known = self.batches.read().get(&node).cloned();
+        known.unwrap_or_else(|| Arc::clone(self.batches.write().entry(node).or_default()))
+    }
+
     async fn send_batch(self: Arc<Self>, to: NodeId, wait: Duration, timeout: Duration) {
         // The batch goes when the time is up, or earlier if a read waits.
         let _ = tiebeam_world::timeout(wait, self.flush_now.notified()).await;
-        let batch = lock(&self.waiting).remove(&to).unwrap_or_default();
+        let batch = std::mem::take(&mut *lock(&self.batch_for(to)));
         let (heartbeats, callers): (Vec<Bytes>, Vec<_>) = batch.into_iter().unzip();
 
         let request = envelope(GroupId(0), Kind::Heartbeats, &codec::encode(WIRE_VERSION, &heartbeats));

@@ -6,7 +6,7 @@ use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use tiebeam_wire::{GroupId, Instant, NodeId};
-use tiebeam_world::lock;
+use tiebeam_world::{ReadMostly, lock};
 
 use crate::founding_hold::FoundingHold;
 
@@ -24,7 +24,7 @@ pub(crate) struct PlacementRules {
     /// Whether the node accepts no leadership and no new vote, because a call of its disk hangs.
     pub(crate) has_hung_disk: AtomicBool,
     /// See [`Groups::set_nodes_with_files`](crate::Groups::set_nodes_with_files).
-    pub(crate) nodes_with_files: Mutex<Option<BTreeSet<NodeId>>>,
+    pub(crate) nodes_with_files: ReadMostly<Option<BTreeSet<NodeId>>>,
     /// When the node last gave up all its leaderships.
     pub(crate) stepped_down_at: Mutex<Option<Instant>>,
     /// Whether the replicas must wait before they found a group.

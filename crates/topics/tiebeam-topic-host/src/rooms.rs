@@ -9,7 +9,7 @@ mod report;
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::{join, join_all};
@@ -20,10 +20,10 @@ use tiebeam_resources::ResourceMonitor;
 use tiebeam_topics::catalog::PartitionMeta;
 use tiebeam_topics::partition::Room;
 use tiebeam_wire::{ClusterVersion, NodeId, Role};
-use tiebeam_world::lock;
+use tiebeam_world::ReadMostly;
 
-use self::report::Report;
 pub(crate) use self::report::{CoreStorage, REPORT_REQUEST};
+use self::report::{Report, RoomBytes};
 use crate::pace::{are_many, paced};
 use crate::volume::Volume;
 
@@ -42,7 +42,7 @@ const COPIES: u64 = 2;
 
 /// The latest reports of this node and of the cores that it reaches. Cheap to clone.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Rooms(Arc<Mutex<BTreeMap<NodeId, Report>>>);
+pub(crate) struct Rooms(Arc<ReadMostly<BTreeMap<NodeId, Report>>>);
 
 impl Rooms {
     /// Keeps the reports up to date. Never returns.
@@ -66,8 +66,8 @@ impl Rooms {
             was_full = self.full_volume(cluster.node()).is_some();
 
             // The memory for topics is so small that it would always shorten the pauses.
-            let on_disk = |(volume, bytes): (&Volume, &u64)| (*volume != Volume::Memory).then_some(*bytes);
-            let least = lock(&self.0).values().flat_map(|report| &report.room_bytes).filter_map(on_disk).min();
+            let on_disk = |(volume, bytes): (&Volume, &RoomBytes)| (*volume != Volume::Memory).then(|| bytes.left());
+            let least = self.0.read().values().flat_map(|report| &report.room_bytes).filter_map(on_disk).min();
             let lasts = Duration::from_secs_f64(least.unwrap_or(u64::MAX) as f64 / BYTES_PER_SECOND_MAX);
             tiebeam_world::tick(lasts.clamp(INTERVAL_MIN, INTERVAL_MAX)).await;
         }
@@ -75,7 +75,7 @@ impl Rooms {
 
     async fn measure_own(&self, node: NodeId, storage: CoreStorage, unmoved: BTreeMap<Volume, u64>) {
         if let Ok(report) = tiebeam_world::blocking(move || Report::measure(&storage, &unmoved)).await {
-            lock(&self.0).insert(node, report);
+            self.0.write().insert(node, report);
         }
     }
 
@@ -84,13 +84,13 @@ impl Rooms {
         let cores = cluster.members().into_iter().filter(|member| is_asked && member.live && member.role == Role::Core);
         let others: Vec<NodeId> = cores.map(|core| core.node).filter(|node| *node != cluster.node()).collect();
         // A node that is down gets no records, so it must not hold up the others.
-        lock(&self.0).retain(|node, _| *node == cluster.node() || others.contains(node));
+        self.0.write().retain(|node, _| *node == cluster.node() || others.contains(node));
         let ask = async |node: NodeId| {
             let answer = cluster.request(node, Service::TOPICS, REPORT_REQUEST.into(), ANSWER_TIMEOUT).await;
             match answer {
                 Ok(answer) => {
                     if let Some(report) = Report::decode(&answer) {
-                        lock(&self.0).insert(node, report);
+                        self.0.write().insert(node, report);
                     }
                 }
                 Err(error) => tracing::debug!(%node, %error, "core doesn't report its room, so its last report stays"),
@@ -101,7 +101,7 @@ impl Rooms {
 
     /// Returns the answer of this `node` to a [`REPORT_REQUEST`].
     pub(crate) fn answer(&self, node: NodeId) -> Vec<u8> {
-        lock(&self.0).get(&node).cloned().unwrap_or_default().encode()
+        self.0.read().get(&node).map_or_else(|| Report::default().encode(), Report::encode)
     }
 
     /// Writes the metric of this `node`.
@@ -117,24 +117,27 @@ impl Rooms {
 
     /// Returns how many more bytes of records the data directory of `node` can take, if that is known.
     pub(crate) fn disk_room_bytes(&self, node: NodeId) -> Option<u64> {
-        lock(&self.0).get(&node)?.room_bytes.get(&Volume::Data).copied()
+        self.0.read().get(&node)?.room_bytes.get(&Volume::Data).map(RoomBytes::left)
     }
 
     /// Returns the first volume of `node` that has no room for records.
     pub(crate) fn full_volume(&self, node: NodeId) -> Option<Volume> {
-        let reports = lock(&self.0);
-        reports.get(&node)?.room_bytes.iter().find(|(_, bytes)| **bytes == 0).map(|(volume, _)| volume.clone())
+        let reports = self.0.read();
+        reports.get(&node)?.room_bytes.iter().find(|(_, bytes)| bytes.left() == 0).map(|(volume, _)| volume.clone())
     }
 
     /// Takes room for an append of `bytes` on all `replicas`. The last append may exceed the room, since a large one
     /// would otherwise be refused by a node that doesn't report itself as full.
     fn take(&self, replicas: &[NodeId], volume: &Volume, bytes: u64) -> Result<(), NoRoom> {
-        let mut reports = lock(&self.0);
+        let reports = self.0.read();
         let known = || replicas.iter().filter_map(|node| Some((*node, reports.get(node)?)));
         // A node whose log is blocked takes no entries. Like a node that is down, it matters only to the majority.
         let has_majority = 2 * known().filter(|(_, report)| report.is_blocked).count() < replicas.len();
-        for (node, report) in known().filter(|(_, report)| !(report.is_blocked && has_majority)) {
-            if let Some(full) = volume.written().find(|volume| report.room_bytes.get(volume) == Some(&0)) {
+        let is_needed = |report: &Report| !(report.is_blocked && has_majority);
+
+        for (node, report) in known().filter(|(_, report)| is_needed(report)) {
+            let is_full = |volume: &&Volume| report.room_bytes.get(volume).is_some_and(|room| room.left() == 0);
+            if let Some(full) = volume.written().find(is_full) {
                 return Err(refusal(full, node));
             }
             if let Some(why) = report.overload.as_ref().filter(|_| *volume == Volume::Memory) {
@@ -142,11 +145,13 @@ impl Rooms {
             }
         }
 
-        for node in replicas {
-            let Some(report) = reports.get_mut(node) else { continue };
+        for (node, report) in known() {
             for volume in volume.written() {
-                let Some(room) = report.room_bytes.get_mut(volume) else { continue };
-                *room = room.saturating_sub(COPIES * bytes);
+                let Some(room) = report.room_bytes.get(volume) else { continue };
+                // Another partition may have taken the rest since the check. The next report corrects the other rooms.
+                if !room.take(COPIES * bytes) && is_needed(report) {
+                    return Err(refusal(volume, node));
+                }
             }
         }
         Ok(())
@@ -207,10 +212,10 @@ mod tests {
     fn rooms(nodes: [(u64, bool); 3]) -> Rooms {
         let reports = nodes.map(|(bytes, is_blocked)| Report {
             is_blocked,
-            room_bytes: [(Volume::Data, bytes)].into(),
+            room_bytes: [(Volume::Data, RoomBytes::new(bytes))].into(),
             overload: None,
         });
-        Rooms(Arc::new(Mutex::new(NODES.into_iter().zip(reports).collect())))
+        Rooms(Arc::new(ReadMostly::new(NODES.into_iter().zip(reports).collect())))
     }
 
     #[test]
@@ -224,9 +229,18 @@ mod tests {
     }
 
     #[test]
+    fn concurrent_appends_take_no_more_room_than_one_after_the_other() {
+        let rooms = rooms([(20_000, false); 3]);
+        let append = || (0..1_000).filter(|_| rooms.take(&NODES, &Volume::Data, 10).is_ok()).count();
+        let taken =
+            std::thread::scope(|scope| [(); 8].map(|()| scope.spawn(append)).map(|thread| thread.join().unwrap()));
+        assert_eq!(taken.iter().sum::<usize>(), 1_000);
+    }
+
+    #[test]
     fn overloaded_follower_stops_only_topics_in_memory() {
         let rooms = rooms([(99, false); 3]);
-        lock(&rooms.0).get_mut(&NodeId(3)).unwrap().overload = Some("why".to_owned());
+        rooms.0.write().get_mut(&NodeId(3)).unwrap().overload = Some("why".to_owned());
         assert_eq!(rooms.take(&NODES, &Volume::Memory, 1), Err(overload(NodeId(3), "why")));
         assert_eq!(rooms.take(&NODES, &Volume::Data, 1), Ok(()));
     }

@@ -22,11 +22,12 @@ mod transfer;
 
 use std::collections::HashMap;
 use std::fmt;
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, OnceLock};
 
 use tiebeam_log::Client;
 use tiebeam_metrics::Scrape;
 use tiebeam_resilience::BreakerConfig;
+use tiebeam_world::ReadMostly;
 
 pub use self::changes::{TopicCreation, TopicUpdate};
 pub use self::cursor::{Cursor, InvalidStart, Start};
@@ -68,7 +69,7 @@ pub(crate) struct Inner {
     /// Whether publishing waits for room and for leaders; see [`Topics::patient`].
     is_patient: bool,
     /// One producer for each topic that was published to.
-    producers: Mutex<HashMap<String, Producer>>,
+    producers: ReadMostly<HashMap<String, Producer>>,
     pub(crate) counters: Counters,
     pub(crate) queues: queue::Shared,
     availability: Arc<Availability>,
@@ -103,7 +104,7 @@ impl Topics {
             coordinator,
             producer_name,
             is_patient: false,
-            producers: Mutex::default(),
+            producers: ReadMostly::default(),
             counters: Counters::default(),
             queues: queue::Shared::default(),
             availability: Arc::default(),
@@ -124,7 +125,7 @@ impl Topics {
             coordinator: Arc::clone(coordinator),
             producer_name,
             is_patient: true,
-            producers: Mutex::default(),
+            producers: ReadMostly::default(),
             counters: Counters::default(),
             queues: queue::Shared::default(),
             availability: Arc::clone(&self.inner.availability),

@@ -532,6 +532,11 @@ impl Producer {
         self.inner.context.outlasts_recovery.store(true, Ordering::Relaxed);
     }
 
+    /// Returns whether [`Producer::resume`] has something to do.
+    pub(crate) fn may_resume(&self) -> bool {
+        self.inner.context.may_resume.load(Ordering::Relaxed)
+    }
+
     /// Makes this handle open the partitions again that were full. It goes on sharing all others with its clones,
     /// because opening them would fence the records that are in flight.
     pub(crate) fn resume(&mut self) {

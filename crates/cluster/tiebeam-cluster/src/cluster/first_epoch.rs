@@ -1,7 +1,6 @@
 //! Tells the cores of this cluster from those that have the data of another one.
 
 use tiebeam_wire::NodeId;
-use tiebeam_world::write_lock;
 
 use super::Cluster;
 use crate::member::Member;
@@ -17,7 +16,7 @@ impl Cluster {
     /// Records the first epoch that `core` has named after its handshake.
     #[doc(hidden)]
     pub fn record_first_epoch_of(&self, core: &Member, first: u64) {
-        write_lock(&self.node.first_epochs).record(core.node, core.incarnation, Some(first));
+        self.node.first_epochs.write().record(core.node, core.incarnation, Some(first));
     }
 
     /// Returns whether the first epochs of this node and of `node` are both known, and differ.

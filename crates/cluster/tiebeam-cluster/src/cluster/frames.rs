@@ -7,7 +7,6 @@ use futures::future::BoxFuture;
 use tiebeam_net::{Peer, Service};
 use tiebeam_registry::request::RequestError;
 use tiebeam_wire::NodeId;
-use tiebeam_world::write_lock;
 
 use super::Cluster;
 use crate::mesh::on_demand;
@@ -23,7 +22,7 @@ impl Cluster {
     /// since it runs on a thread that receives from other peers too.
     #[doc(hidden)]
     pub fn serve_frames(&self, service: Service, handler: impl Fn(&Peer, Bytes) + Send + Sync + 'static) {
-        write_lock(&self.node.frame_handlers).insert(service, Arc::new(handler));
+        self.node.frame_handlers.write().insert(service, Arc::new(handler));
     }
 
     /// Returns the connection to another node, after making it if necessary.

@@ -10,7 +10,6 @@ use futures::future::BoxFuture;
 use tiebeam_actor::RemoteSignal;
 use tiebeam_net::{Declined, Lane, Peer, Reason, Service, Trust};
 use tiebeam_registry::request::PeerIdentity;
-use tiebeam_world::read_lock;
 use tiebeam_world::shards::TaskGroup;
 use tiebeam_world::spans::{self, Span};
 use tokio::sync::mpsc::error::TrySendError;
@@ -69,7 +68,7 @@ impl tiebeam_net::Handler for InboundHandler {
 
         if self.identity.role != tiebeam_wire::Role::Core
             && DATA_SERVICES.contains(&service)
-            && let Some(reason) = *read_lock(&self.node.client_refusal)
+            && let Some(reason) = *self.node.client_refusal.read()
         {
             tracing::debug!(peer = %self.identity.node, %service, reason, "request refused: clients aren't served");
             return std::future::ready(Err(Declined::Failed(reason.to_owned()))).boxed();
@@ -149,7 +148,7 @@ impl InboundHandler {
     }
 
     fn pass_to_frame_handler(&self, service: Service, frame: Bytes) {
-        let handler = read_lock(&self.node.frame_handlers).get(&service).cloned();
+        let handler = self.node.frame_handlers.read().get(&service).cloned();
 
         match handler.filter(|_| !self.node.is_foreign(self.identity.node)) {
             Some(handler) => handler(&self.peer, frame),

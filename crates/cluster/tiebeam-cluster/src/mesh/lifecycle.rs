@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use tiebeam_crdt::ReplicaId;
 use tiebeam_net::{Features, Peer, Reason, Refusal, Side, Trust};
 use tiebeam_wire::Role;
-use tiebeam_world::{lock, write_lock};
+use tiebeam_world::lock;
 use tracing::Instrument as _;
 
 use super::inbound::inbound_handler;
@@ -20,7 +20,7 @@ use crate::{gossip, reach};
 /// Makes `peer` the connection to its node. Requires the pair lock, and that no session with the node exists.
 pub(super) fn start(node: &Arc<Node>, peer: Peer) {
     if peer.identity().role == Role::Core {
-        write_lock(&node.first_epochs).record(peer.node(), peer.incarnation(), peer.first_epoch());
+        node.first_epochs.write().record(peer.node(), peer.incarnation(), peer.first_epoch());
     }
 
     if peer.trust() == Trust::Full {

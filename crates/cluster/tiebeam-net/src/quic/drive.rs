@@ -137,7 +137,7 @@ impl State {
 
         let is_quiet = self.received_since_pause <= QUIET_DATAGRAMS;
         if self.armed.is_none_or(|armed| deadline < armed || (is_quiet && deadline > armed + PAUSE)) {
-            endpoint.timers.arm(self.handle, self.armed.replace(deadline), deadline);
+            endpoint.timers_of(self.handle).arm(self.handle, self.armed.replace(deadline), deadline);
         }
     }
 

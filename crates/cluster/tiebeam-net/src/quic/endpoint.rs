@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, TryLockError};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use crossbeam_queue::SegQueue;
 use futures::FutureExt as _;
 use quinn_proto::{
     ClientConfig, ConnectError, ConnectionError, ConnectionEvent, ConnectionHandle, DatagramEvent, EcnCodepoint,
@@ -14,7 +15,7 @@ use quinn_proto::{
 use quinn_udp::RecvMeta;
 use tiebeam_wire::Instant;
 use tiebeam_world::shards::TaskGroup;
-use tiebeam_world::{TaskGuard, lock};
+use tiebeam_world::{ReadMostly, TaskGuard, lock};
 use tokio::sync::Notify;
 
 use super::busy_poll::{BusyPoll, Polled};
@@ -51,12 +52,16 @@ pub(super) struct EndpointTasks {
 
 pub(super) struct Shared {
     pub(super) socket: Arc<dyn Socket>,
-    /// Runs the tasks that watch the socket and the timers.
+    /// Runs the tasks that watch the socket.
     pub(super) tasks: TaskGroup,
     pub(super) silence: SilenceLimits,
     probes: Arc<PathProbes>,
-    pub(super) timers: Timers,
+    /// As many as there are shards, so that the connections share neither a lock nor a thread for their timers.
+    timers: Box<[Timers]>,
+    /// Taken for each datagram, but only by the thread that has `receiver`.
     routes: Mutex<Routes>,
+    /// Changed only while `routes` is held, so that a datagram finds each connection that QUIC knows.
+    connections: ReadMostly<HashMap<ConnectionHandle, Arc<Inner>>>,
     receiver: Mutex<Receiver>,
     /// Whether the receiving task waits for the receiver, which another thread holds.
     is_receiver_requested: AtomicBool,
@@ -65,8 +70,8 @@ pub(super) struct Shared {
     last_polled: AtomicU64,
     /// Whether the socket will report received datagrams.
     is_armed: AtomicBool,
-    marked: Mutex<Vec<Arc<Inner>>>,
-    has_marked: AtomicBool,
+    /// The connections that the next flush processes.
+    marked: SegQueue<Arc<Inner>>,
     /// Connections that a task must process as soon as the socket has room.
     deferred: Mutex<Vec<ConnectionHandle>>,
     has_deferred: Notify,
@@ -77,7 +82,6 @@ pub(super) struct Shared {
 /// Assigns datagrams to connections.
 struct Routes {
     proto: quinn_proto::Endpoint,
-    connections: HashMap<ConnectionHandle, Arc<Inner>>,
     incoming: VecDeque<quinn_proto::Incoming>,
     closed: Option<(VarInt, Bytes)>,
     response: Vec<u8>,
@@ -115,7 +119,6 @@ impl Endpoint {
         let allows_discovery = !socket.may_fragment();
         let routes = Routes {
             proto: quinn_proto::Endpoint::new(Arc::new(config), Some(server), allows_discovery, None),
-            connections: HashMap::new(),
             incoming: VecDeque::new(),
             closed: None,
             response: Vec::new(),
@@ -126,32 +129,37 @@ impl Endpoint {
             busy_poll: BusyPoll::default(),
         };
 
+        let timers = (0..tasks.shard_count()).map(|_| Timers::default()).collect();
+
         let shared = Arc::new(Shared {
             socket,
             tasks,
             silence,
             probes,
-            timers: Timers::default(),
+            timers,
             routes: Mutex::new(routes),
+            connections: ReadMostly::default(),
             receiver: Mutex::new(receiver),
             is_receiver_requested: AtomicBool::new(false),
             receiver_released: Notify::new(),
             last_polled: AtomicU64::new(0),
             is_armed: AtomicBool::new(false),
-            marked: Mutex::default(),
-            has_marked: AtomicBool::new(false),
+            marked: SegQueue::new(),
             deferred: Mutex::default(),
             has_deferred: Notify::new(),
             incoming: Notify::new(),
             idle: Notify::new(),
         });
 
-        let guards = vec![
-            shared.tasks.spawn("net.receive", Arc::clone(&shared).receive_loop().boxed()).into_guard(),
-            shared.tasks.spawn("net.timers", Arc::clone(&shared).watch_timers().boxed()).into_guard(),
-            shared.tasks.spawn("net.later", Arc::clone(&shared).drive_deferred().boxed()).into_guard(),
-            shared.tasks.spawn("net.refused", Arc::clone(&shared).watch_refusals().boxed()).into_guard(),
-        ];
+        let mut guards =
+            vec![shared.tasks.spawn("net.receive", Arc::clone(&shared).receive_loop().boxed()).into_guard()];
+        for index in 0..shared.timers.len() {
+            let watching = Arc::clone(&shared).watch_timers(index).boxed();
+            guards.push(shared.tasks.sibling().spawn("net.timers", watching).into_guard());
+        }
+        guards.push(shared.tasks.spawn("net.later", Arc::clone(&shared).drive_deferred().boxed()).into_guard());
+        guards.push(shared.tasks.spawn("net.refused", Arc::clone(&shared).watch_refusals().boxed()).into_guard());
+
         let tasks = Arc::new(EndpointTasks { shared: Arc::clone(&shared), guards: Mutex::new(guards) });
         Self { shared, tasks }
     }
@@ -165,7 +173,7 @@ impl Endpoint {
                 return Err(ConnectError::EndpointStopping);
             }
             let (handle, proto) = routes.proto.connect(tiebeam_world::std_now(), config, to, name)?;
-            routes.add(&self.shared, handle, proto)
+            self.shared.add(handle, proto)
         };
         drop(inner.lock_state());
         Ok(Connection::new(inner, Arc::clone(&self.tasks)))
@@ -217,8 +225,7 @@ impl Endpoint {
 
     /// Returns the number of bytes that wait in the lanes of all connections.
     pub(crate) fn waiting_bytes(&self) -> usize {
-        let connections: Vec<_> = lock(&self.shared.routes).connections.values().cloned().collect();
-        connections.iter().map(|connection| connection.waiting_bytes()).sum()
+        self.shared.connections().iter().map(|connection| connection.waiting_bytes()).sum()
     }
 
     pub(crate) fn local_addr(&self) -> io::Result<SocketAddr> {
@@ -228,15 +235,15 @@ impl Endpoint {
     /// Closes all connections and accepts no more.
     pub(crate) fn close(&self, code: VarInt, reason: &[u8]) {
         let reason = Bytes::copy_from_slice(reason);
-        let (connections, incoming): (Vec<_>, _) = {
+        let incoming = {
             let mut routes = lock(&self.shared.routes);
             routes.closed = Some((code, reason.clone()));
-            (routes.connections.values().cloned().collect(), std::mem::take(&mut routes.incoming))
+            std::mem::take(&mut routes.incoming)
         };
         for incoming in incoming {
             self.refuse(incoming);
         }
-        for connection in connections {
+        for connection in self.shared.connections() {
             connection.close(code, reason.clone());
         }
         self.shared.incoming.notify_waiters();
@@ -253,7 +260,7 @@ impl Endpoint {
         loop {
             let mut notified = std::pin::pin!(self.shared.idle.notified());
             notified.as_mut().enable();
-            if lock(&self.shared.routes).connections.is_empty() {
+            if self.shared.connections.read().is_empty() {
                 return;
             }
             notified.await;
@@ -311,7 +318,7 @@ impl Incoming {
             let Routes { proto, response, .. } = &mut *routes;
             response.clear();
             match proto.accept(incoming, tiebeam_world::std_now(), response, Some(Arc::clone(server))) {
-                Ok((handle, proto)) => routes.add(shared, handle, proto),
+                Ok((handle, proto)) => shared.add(handle, proto),
                 Err(error) => {
                     if let Some(transmit) = error.response {
                         shared.respond(&transmit, response);
@@ -329,9 +336,9 @@ impl Incoming {
 impl Drop for EndpointTasks {
     fn drop(&mut self) {
         // Connections and the endpoint refer to each other, and no handle is left that could use them.
-        let connections = std::mem::take(&mut lock(&self.shared.routes).connections);
-        let marked = std::mem::take(&mut *lock(&self.shared.marked));
-        drop((connections, marked));
+        let connections = std::mem::take(&mut *self.shared.connections.write());
+        drop(connections);
+        while self.shared.marked.pop().is_some() {}
     }
 }
 
@@ -343,15 +350,26 @@ impl Drop for Incoming {
     }
 }
 
-impl Routes {
-    fn add(&mut self, shared: &Arc<Shared>, handle: ConnectionHandle, proto: quinn_proto::Connection) -> Arc<Inner> {
-        let inner = Arc::new(Inner::new(Arc::clone(shared), handle, proto));
-        self.connections.insert(handle, Arc::clone(&inner));
+impl Shared {
+    /// Adds a connection that QUIC has just made. The caller still holds `routes`.
+    fn add(self: &Arc<Self>, handle: ConnectionHandle, proto: quinn_proto::Connection) -> Arc<Inner> {
+        let inner = Arc::new(Inner::new(Arc::clone(self), handle, proto));
+        self.connections.write().insert(handle, Arc::clone(&inner));
         inner
     }
-}
 
-impl Shared {
+    fn connection(&self, handle: ConnectionHandle) -> Option<Arc<Inner>> {
+        self.connections.read().get(&handle).cloned()
+    }
+
+    fn connections(&self) -> Vec<Arc<Inner>> {
+        self.connections.read().values().cloned().collect()
+    }
+
+    pub(super) fn timers_of(&self, connection: ConnectionHandle) -> &Timers {
+        &self.timers[connection.0 % self.timers.len()]
+    }
+
     /// Returns an address in the form that the socket needs: an IPv6 socket reaches IPv4 addresses as mapped ones.
     pub(super) fn destination(&self, to: SocketAddr) -> SocketAddr {
         match (self.socket.local_addr(), to) {
@@ -370,22 +388,21 @@ impl Shared {
 
     /// Adds a connection to the list that the next flush processes.
     pub(super) fn mark(&self, connection: Arc<Inner>) {
-        lock(&self.marked).push(connection);
-        self.has_marked.store(true, Ordering::SeqCst);
+        self.marked.push(connection);
     }
 
     #[inline]
     pub(super) fn flush(&self) {
-        if self.has_marked.load(Ordering::SeqCst) {
+        if !self.marked.is_empty() {
             self.flush_marked();
         }
     }
 
     #[cold]
     fn flush_marked(&self) {
-        self.has_marked.store(false, Ordering::SeqCst);
-        let marked = std::mem::take(&mut *lock(&self.marked));
-        for connection in marked {
+        // Connections that other threads mark meanwhile are left to those, or this thread might never return.
+        for _ in 0..self.marked.len() {
+            let Some(connection) = self.marked.pop() else { return };
             connection.flush();
         }
     }
@@ -400,8 +417,9 @@ impl Shared {
     pub(super) fn handle_event(&self, connection: ConnectionHandle, event: EndpointEvent) -> Option<ConnectionEvent> {
         let mut routes = lock(&self.routes);
         if event.is_drained() {
-            routes.connections.remove(&connection);
-            if routes.connections.is_empty() {
+            let mut connections = self.connections.write();
+            connections.remove(&connection);
+            if connections.is_empty() {
                 self.idle.notify_waiters();
             }
         }
@@ -573,7 +591,7 @@ impl Shared {
         received: &[u8],
         events: &mut Vec<RoutedDatagram>,
     ) {
-        let Routes { proto, connections, incoming, closed, response } = routes;
+        let Routes { proto, incoming, closed, response } = routes;
         response.clear();
         let ecn = meta.ecn.and_then(|ecn| EcnCodepoint::from_bits(ecn as u8));
         let now = tiebeam_world::std_now();
@@ -585,6 +603,7 @@ impl Shared {
 
         match proto.handle(now, meta.addr, meta.dst_ip, ecn, datagram, response) {
             Some(DatagramEvent::ConnectionEvent(handle, event)) => {
+                let connections = self.connections.read();
                 let Some(connection) = connections.get(&handle) else { return };
                 if !connection.accept_other_path(path_back(meta)) {
                     events.push(routed(connection, event));
@@ -647,11 +666,10 @@ impl Shared {
         }
     }
 
-    async fn watch_timers(self: Arc<Self>) {
+    async fn watch_timers(self: Arc<Self>, index: usize) {
         loop {
-            for (deadline, handle) in self.timers.due().await {
-                let connection = lock(&self.routes).connections.get(&handle).cloned();
-                let Some(connection) = connection else { continue };
+            for (deadline, handle) in self.timers[index].due().await {
+                let Some(connection) = self.connection(handle) else { continue };
                 let mut locked = connection.lock_state();
                 // The timer was set anew in the meantime.
                 if locked.state.armed != Some(deadline) {
@@ -668,8 +686,7 @@ impl Shared {
     async fn watch_refusals(self: Arc<Self>) {
         loop {
             let report = self.socket.refused().await;
-            let connections: Vec<_> = lock(&self.routes).connections.values().cloned().collect();
-            for connection in connections {
+            for connection in self.connections() {
                 if let Some(timeout) = connection.handle_closed_port(&report) {
                     drop(tiebeam_world::spawn("net.probe", async move {
                         tiebeam_world::sleep(timeout).await;
@@ -688,8 +705,7 @@ impl Shared {
             }
             let deferred = std::mem::take(&mut *lock(&self.deferred));
             for handle in deferred {
-                let connection = lock(&self.routes).connections.get(&handle).cloned();
-                if let Some(connection) = connection {
+                if let Some(connection) = self.connection(handle) {
                     drop(connection.lock_state());
                 }
             }

@@ -5,13 +5,13 @@ use std::fmt;
 use std::io::{self, IoSliceMut};
 use std::net::SocketAddr;
 use std::pin::pin;
-use std::sync::{Arc, RwLock};
+use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use quinn_udp::{RecvMeta, Transmit, UdpSocketState};
-use tiebeam_world::{read_lock, write_lock};
+use tiebeam_world::ReadMostly;
 
 use notifier::{Readiness, ReadinessNotifier};
 pub(crate) use refusals::{ClosedPort, QUOTE_BYTES};
@@ -80,7 +80,7 @@ pub(crate) struct UdpSocket {
     address: SocketAddr,
     state: UdpSocketState,
     /// `None` after [`Socket::close`]. Handles of a stopped node may keep this value alive for any time.
-    open: RwLock<Option<OpenSocket>>,
+    open: ReadMostly<Option<OpenSocket>>,
 }
 
 /// Everything that refers to the socket's file descriptor.
@@ -103,12 +103,12 @@ impl UdpSocket {
         let writable = notifier(Readiness::Writable)?;
         let failed = notifier(Readiness::Failed)?;
         let address = socket.local_addr()?;
-        Ok(Self { address, state, open: RwLock::new(Some(OpenSocket { socket, readable, writable, failed })) })
+        Ok(Self { address, state, open: ReadMostly::new(Some(OpenSocket { socket, readable, writable, failed })) })
     }
 
     /// Polls the socket. A closed one is never ready.
     fn poll_open<T>(&self, poll: impl FnOnce(&OpenSocket) -> Poll<T>) -> Poll<T> {
-        read_lock(&self.open).as_ref().map_or(Poll::Pending, poll)
+        self.open.read().as_ref().map_or(Poll::Pending, poll)
     }
 }
 
@@ -118,7 +118,7 @@ impl Socket for UdpSocket {
     }
 
     fn send(&self, transmit: &Transmit<'_>) -> io::Result<()> {
-        let open = read_lock(&self.open);
+        let open = self.open.read();
         let Some(OpenSocket { socket, .. }) = &*open else { return Ok(()) };
         // An error may belong to an earlier datagram, possibly to another destination, and is returned instead of
         // sending this one (ip(7), `IP_RECVERR`). Each error is returned once, and its type doesn't tell which
@@ -133,7 +133,7 @@ impl Socket for UdpSocket {
     }
 
     fn receive(&self, buffers: &mut [IoSliceMut<'_>], metas: &mut [RecvMeta]) -> io::Result<usize> {
-        let open = read_lock(&self.open);
+        let open = self.open.read();
         let Some(OpenSocket { socket, .. }) = &*open else { return Err(io::ErrorKind::WouldBlock.into()) };
         self.state.recv((&**socket).into(), buffers, metas)
     }
@@ -143,7 +143,7 @@ impl Socket for UdpSocket {
     }
 
     fn arm(&self) {
-        if let Some(open) = &*read_lock(&self.open) {
+        if let Some(open) = &*self.open.read() {
             open.readable.arm();
         }
     }
@@ -174,7 +174,7 @@ impl Socket for UdpSocket {
     }
 
     fn close(&self) {
-        *write_lock(&self.open) = None;
+        *self.open.write() = None;
     }
 }
 

@@ -1,4 +1,4 @@
-//! The timers of all connections.
+//! The timers of connections.
 
 use std::collections::BTreeSet;
 use std::sync::Mutex;
@@ -8,7 +8,7 @@ use quinn_proto::ConnectionHandle;
 use tiebeam_world::lock;
 use tokio::sync::Notify;
 
-/// The deadlines of all connections, at most one for each.
+/// The deadlines of some connections, at most one for each.
 #[derive(Debug, Default)]
 pub(super) struct Timers {
     armed: Mutex<BTreeSet<(Instant, usize)>>,

@@ -11,8 +11,8 @@ use std::task::{Context, Poll, Waker};
 use bytes::{BufMut as _, Bytes};
 use tiebeam_net::{Features, Lane, LaneSender, Peer, Reason, Service};
 use tiebeam_wire::codec;
-use tiebeam_world::lock;
 use tiebeam_world::shards::spawn_here;
+use tiebeam_world::{ReadMostly, lock};
 use tokio::sync::{Notify, Semaphore};
 
 use super::backlog::Backlog;
@@ -28,7 +28,7 @@ const WAITING_BYTES_MAX: usize = 256 * 1024;
 /// The tunnels of a node. Cheap to clone.
 #[derive(Clone, Debug)]
 pub(crate) struct Tunnels {
-    by_connection: Arc<Mutex<BTreeMap<usize, Arc<Multiplexer>>>>,
+    by_connection: Arc<ReadMostly<BTreeMap<usize, Arc<Multiplexer>>>>,
     growth_budget: Arc<Semaphore>,
 }
 
@@ -131,7 +131,7 @@ impl Tunnels {
     /// the same time, only one runs.
     fn multiplexer(&self, peer: &Peer) -> Arc<Multiplexer> {
         let id = peer.connection_id();
-        let known = lock(&self.by_connection).get(&id).cloned();
+        let known = self.by_connection.read().get(&id).cloned();
         if let Some(known) = known {
             return known;
         }
@@ -147,12 +147,12 @@ impl Tunnels {
             growth_budget: Arc::clone(&self.growth_budget),
         });
 
-        let first = Arc::clone(lock(&self.by_connection).entry(id).or_insert_with(|| Arc::clone(&new)));
+        let first = Arc::clone(self.by_connection.write().entry(id).or_insert_with(|| Arc::clone(&new)));
         if Arc::ptr_eq(&first, &new) {
             let by_connection = Arc::clone(&self.by_connection);
             drop(tiebeam_world::spawn("gateway.tunnels", async move {
                 new.run().await;
-                lock(&by_connection).remove(&id);
+                by_connection.write().remove(&id);
             }));
         }
         first

@@ -70,6 +70,12 @@ impl TaskGroup {
         self.0.placement.shard()
     }
 
+    /// Returns the number of shards between which groups can move, which is at least one.
+    #[must_use]
+    pub fn shard_count(&self) -> usize {
+        self.0.shards.count()
+    }
+
     /// Moves the group as a load would, if there are so many shards. For tests.
     pub fn move_to(&self, shard: usize) {
         self.0.placement.move_to(shard.min(self.0.shards.count() - 1));

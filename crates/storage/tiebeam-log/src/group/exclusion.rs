@@ -4,7 +4,6 @@
 //! linearizable, and the data can be saved even if all nodes have lost their files. But they don't count as a copy.
 
 use tiebeam_cluster::Exclusion;
-use tiebeam_world::lock;
 
 use super::replica::Replica;
 
@@ -21,7 +20,7 @@ impl Replica {
     pub(super) fn check_writes(&self) -> Result<(), WriteRefusal> {
         self.parts.recovery.exclusions.check_writes()?;
 
-        let Some(intact) = lock(&self.parts.rules.nodes_with_files).clone() else { return Ok(()) };
+        let Some(intact) = self.parts.rules.nodes_with_files.read().clone() else { return Ok(()) };
         let has_majority =
             self.voter_sets().iter().all(|voters| 2 * voters.intersection(&intact).count() > voters.len());
         if has_majority { Ok(()) } else { Err(WriteRefusal::TooFewDisks) }
@@ -33,7 +32,7 @@ impl Replica {
         if !self.parts.recovery.exclusions.contains(Exclusion::FilesLost) {
             return false;
         }
-        let Some(intact) = lock(&self.parts.rules.nodes_with_files).clone() else { return false };
+        let Some(intact) = self.parts.rules.nodes_with_files.read().clone() else { return false };
         self.voters().iter().any(|voter| intact.contains(voter))
     }
 }

@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 
 use tiebeam_cluster::Exclusions;
 use tiebeam_wire::NodeId;
-use tiebeam_world::lock;
 
 use super::Groups;
 
@@ -20,6 +19,6 @@ impl Groups {
     /// takes commands only if these nodes are a majority of its voters.
     #[doc(hidden)]
     pub fn set_nodes_with_files(&self, nodes: Option<BTreeSet<NodeId>>) {
-        *lock(&self.inner.rules.nodes_with_files) = nodes;
+        *self.inner.rules.nodes_with_files.write() = nodes;
     }
 }

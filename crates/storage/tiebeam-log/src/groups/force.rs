@@ -6,7 +6,7 @@ use std::io;
 use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use tiebeam_wire::{GroupId, NodeId};
-use tiebeam_world::{blocking_io, read_lock};
+use tiebeam_world::blocking_io;
 
 use super::Groups;
 use crate::group::{ForceError, ForceVoter, LogPosition};
@@ -53,7 +53,7 @@ impl Groups {
                 Some(starts) => starts.outdated().await,
                 None => BTreeSet::new(),
             };
-            let open = read_lock(&self.inner.open).clone();
+            let open = self.inner.open.read().clone();
             let all: BTreeSet<GroupId> = self.stored().into_iter().chain(open.keys().copied()).collect();
 
             let groups = self.clone();
@@ -97,7 +97,7 @@ impl Groups {
     /// # Errors
     /// [`ForceError`].
     pub fn force_voter(&self, order: ForceVoter) -> BoxFuture<'_, Result<(), ForceError>> {
-        let replica = read_lock(&self.inner.open).get(&order.group).cloned();
+        let replica = self.inner.open.read().get(&order.group).cloned();
         Box::pin(async move {
             let closed = || ForceError::NotYet { group: order.group, reason: "its replica isn't open".to_owned() };
             replica.ok_or_else(closed)?.force_voter(order).await

@@ -5,7 +5,6 @@ use std::time::Duration;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use tiebeam_wire::{GroupId, NodeId, codec};
-use tiebeam_world::read_lock;
 
 use super::Groups;
 use crate::founding_hold::FoundingHold;
@@ -25,7 +24,7 @@ impl Groups {
     /// Returns whether this node's replica of `group` is open, and has founded or joined the group.
     #[must_use]
     pub fn takes_part_in(&self, group: GroupId) -> bool {
-        read_lock(&self.inner.open).get(&group).is_some_and(|replica| replica.has_taken_part())
+        self.inner.open.read().get(&group).is_some_and(|replica| replica.has_taken_part())
     }
 
     /// Asks the core `node` for the voters of `group`. It names none if it has no replica, or an empty one.

@@ -13,7 +13,7 @@ use futures::future::BoxFuture;
 use tiebeam_storage::disk::Disk;
 use tiebeam_storage::{Config, SnapshotStore, StateSlot, Wal};
 use tiebeam_wire::GroupId;
-use tiebeam_world::{blocking_io, lock, read_lock};
+use tiebeam_world::{blocking_io, lock};
 use tokio::sync::{OnceCell, oneshot};
 
 use super::{Groups, Inner};
@@ -73,7 +73,7 @@ impl Groups {
     /// Asks the other replicas whether this node's empty replica of `group` can rejoin. Returns `None` if it has
     /// rejoined or isn't open.
     pub fn rejoining(&self, group: GroupId) -> BoxFuture<'_, Option<Rejoining>> {
-        let replica = read_lock(&self.inner.open).get(&group).cloned();
+        let replica = self.inner.open.read().get(&group).cloned();
         Box::pin(async move { replica?.rejoining().await })
     }
 }

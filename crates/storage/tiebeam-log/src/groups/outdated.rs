@@ -7,7 +7,7 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use tiebeam_wire::codec::DecodeError;
 use tiebeam_wire::{GroupId, NodeId, codec};
-use tiebeam_world::{blocking_io, read_lock};
+use tiebeam_world::blocking_io;
 
 use super::{Groups, Inner};
 use crate::group::Replica;
@@ -59,7 +59,7 @@ impl Groups {
     /// Returns whether this node's replica of `group` has committed entries that the group has lost, and must be kept
     /// although the group has moved to other nodes. It is then [in conflict](Groups::in_conflict).
     pub fn has_last_copy(&self, group: GroupId) -> BoxFuture<'static, bool> {
-        let replica = read_lock(&self.inner.open).get(&group).cloned();
+        let replica = self.inner.open.read().get(&group).cloned();
         Box::pin(async move {
             let Some(replica) = replica else { return false };
             replica.has_last_copy().await
@@ -85,7 +85,7 @@ impl Inner {
         };
         let (last, committed) = ends.map_err(|cause| LogQueryError::Unreadable { group, cause })?;
 
-        let acknowledged = read_lock(&self.open).get(&group).and_then(|replica| replica.acknowledged_by(asker));
+        let acknowledged = self.open.read().get(&group).and_then(|replica| replica.acknowledged_by(asker));
         Ok(codec::encode(WIRE_VERSION, &PeerLog { last, committed, acknowledged }).into())
     }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use tiebeam_wire::{GroupId, Instant, NodeId};
-use tiebeam_world::{lock, read_lock, write_lock};
+use tiebeam_world::lock;
 
 use super::Groups;
 use crate::group::{LedGroup, Replica};
@@ -38,7 +38,7 @@ impl Groups {
     /// Returns the groups that this node believes to lead. Wakes none of them.
     #[must_use]
     pub fn led(&self) -> Vec<LedGroup> {
-        read_lock(&self.inner.open).values().filter_map(|replica| replica.led()).collect()
+        self.inner.open.read().values().filter_map(|replica| replica.led()).collect()
     }
 
     /// Returns whether this node leads `group`, and a majority has committed that exactly `voters` are its members.
@@ -72,7 +72,7 @@ impl Groups {
     /// Stops this node's replica of `group`, if it is open. Its data stays, and it can be opened again.
     pub fn close(&self, group: GroupId) -> BoxFuture<'_, ()> {
         Box::pin(async move {
-            let replica = write_lock(&self.inner.open).remove(&group);
+            let replica = self.inner.open.write().remove(&group);
             let Some(replica) = replica else { return };
             replica.stop().await;
             // A snapshot that appeared after the removal of the log would become the state of a later replica.
@@ -88,6 +88,6 @@ impl Groups {
     }
 
     fn find_open(&self, group: GroupId) -> Option<Arc<Replica>> {
-        read_lock(&self.inner.open).get(&group).cloned()
+        self.inner.open.read().get(&group).cloned()
     }
 }

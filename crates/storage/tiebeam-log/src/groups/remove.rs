@@ -12,7 +12,7 @@ use futures::future::BoxFuture;
 use tiebeam_state_store::Files;
 use tiebeam_storage::{SnapshotStore, StateSlot, Wal, WriteError};
 use tiebeam_wire::GroupId;
-use tiebeam_world::{blocking_io, error_chain, write_lock};
+use tiebeam_world::{blocking_io, error_chain};
 use tokio::sync::oneshot;
 
 use super::Groups;
@@ -39,7 +39,7 @@ impl Groups {
     pub fn remove(&self, group: GroupId) -> BoxFuture<'_, io::Result<()>> {
         Box::pin(async move {
             self.inner.has_all_logs.store(false, Ordering::Release);
-            let replica = write_lock(&self.inner.open).remove(&group);
+            let replica = self.inner.open.write().remove(&group);
             if let Some(replica) = replica {
                 replica.stop().await;
             }

@@ -1,7 +1,8 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use tiebeam_world::lock;
 use tiebeam_world::shards::may_block;
@@ -90,7 +91,7 @@ impl Disk for WatchedDisk {
     }
 
     fn pending_call(&self) -> Option<PendingCall> {
-        lock(&self.calls.0).pending.values().next().cloned()
+        self.calls.oldest()
     }
 
     fn find_lost_file(&self) -> Option<PathBuf> {
@@ -111,30 +112,37 @@ impl Disk for WatchedDisk {
     }
 }
 
-#[derive(Debug, Default)]
-struct Calls(Mutex<CallTable>);
+/// Calls take turns among this many tables, so that the threads of several logs rarely meet at a lock.
+const CALL_TABLES: usize = 8;
 
 #[derive(Debug, Default)]
-struct CallTable {
-    begun: u64,
-    /// By number, so the oldest comes first.
-    pending: BTreeMap<u64, PendingCall>,
+struct Calls {
+    begun: AtomicU64,
+    /// By number, so the oldest of each table comes first.
+    pending: [Mutex<BTreeMap<u64, PendingCall>>; CALL_TABLES],
 }
 
 impl Calls {
     fn run<T>(&self, operation: &'static str, path: Arc<Path>, call: impl FnOnce() -> T) -> T {
         let number = self.begin(operation, path);
         let result = may_block(call);
-        lock(&self.0).pending.remove(&number);
+        self.table_of(number).remove(&number);
         result
     }
 
     fn begin(&self, operation: &'static str, path: Arc<Path>) -> u64 {
-        let mut table = lock(&self.0);
-        let number = table.begun;
-        table.begun += 1;
-        table.pending.insert(number, PendingCall { number, operation, path });
+        let number = self.begun.fetch_add(1, Ordering::Relaxed);
+        self.table_of(number).insert(number, PendingCall { number, operation, path });
         number
+    }
+
+    fn table_of(&self, number: u64) -> MutexGuard<'_, BTreeMap<u64, PendingCall>> {
+        lock(&self.pending[number as usize % CALL_TABLES])
+    }
+
+    fn oldest(&self) -> Option<PendingCall> {
+        let firsts = self.pending.iter().filter_map(|table| lock(table).values().next().cloned());
+        firsts.min_by_key(|call| call.number)
     }
 }
 

@@ -5,13 +5,13 @@
 //! only after that time. So a client pays one read for all its topics, and none while it is idle.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use tiebeam_kv::Revision;
 use tiebeam_topics::catalog::TopicEntry;
 use tiebeam_wire::Instant;
-use tiebeam_world::lock;
+use tiebeam_world::ReadMostly;
 
 use super::deleted_groups::DeletedGroups;
 
@@ -29,7 +29,7 @@ const RENEWAL_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Default)]
 pub(super) struct Cache {
-    state: Mutex<State>,
+    state: ReadMostly<State>,
     /// Held by the one lookup that reads the deleted groups.
     checking: tokio::sync::Mutex<()>,
 }
@@ -71,17 +71,17 @@ impl Cache {
         F: Future<Output = Option<DeletedGroups>>,
     {
         let asked = tiebeam_world::now();
-        let is_checked = || asked < lock(&self.state).checked_until;
-        let since = lock(&self.state).topics.get(topic)?.since;
+        let is_checked = || asked < self.state.read().checked_until;
+        let since = self.state.read().topics.get(topic)?.since;
 
         // The renewal finds a deletion too, so a check before it would only cost a round trip.
-        let will_be_renewed = asked.since(since) >= CACHED_FOR && asked >= lock(&self.state).silent_until;
+        let will_be_renewed = asked.since(since) >= CACHED_FOR && asked >= self.state.read().silent_until;
         if asked.since(since) >= DELETION_DELAY && !will_be_renewed && !is_checked() {
             let _checking = self.checking.lock().await;
             if !is_checked() {
                 let start = tiebeam_world::now();
                 let deleted = tiebeam_world::timeout(CHECK_TIMEOUT, read_deleted()).await.ok().flatten();
-                let mut state = lock(&self.state);
+                let mut state = self.state.write();
                 state.checked_until = start + if deleted.is_some() { DELETION_DELAY } else { CACHED_FOR };
                 if let Some(deleted) = deleted {
                     state.topics.retain(|_, cached| !cached.is_among(&deleted));
@@ -89,18 +89,18 @@ impl Cache {
                 }
             }
         }
-        lock(&self.state).topics.get(topic).cloned()
+        self.state.read().topics.get(topic).cloned()
     }
 
     /// Returns the result of `read`, which renews an old entry; `None` if the key store doesn't answer, or didn't a
     /// moment ago.
     pub(super) async fn renew<T>(&self, read: impl Future<Output = T>) -> Option<T> {
-        if tiebeam_world::now() < lock(&self.state).silent_until {
+        if tiebeam_world::now() < self.state.read().silent_until {
             return None;
         }
         let answer = tiebeam_world::timeout(RENEWAL_TIMEOUT, read).await.ok();
         if answer.is_none() {
-            lock(&self.state).silent_until = tiebeam_world::now() + CACHED_FOR;
+            self.state.write().silent_until = tiebeam_world::now() + CACHED_FOR;
         }
         answer
     }
@@ -108,7 +108,7 @@ impl Cache {
     /// Keeps `new`, unless its answer was overtaken by a later change or by the topic's deletion. A topic that is being
     /// restored isn't kept, since no lookup may return it.
     pub(super) fn insert(&self, new: Cached) {
-        let mut state = lock(&self.state);
+        let mut state = self.state.write();
         let name = &new.entry.meta.name;
         if new.entry.settings.restore.is_some() {
             state.topics.remove(name);
@@ -119,11 +119,11 @@ impl Cache {
     }
 
     pub(super) fn remove(&self, topic: &str) {
-        lock(&self.state).topics.remove(topic);
+        self.state.write().topics.remove(topic);
     }
 
     pub(super) fn retain(&self, keep: impl Fn(&Cached) -> bool) {
-        lock(&self.state).topics.retain(|_, cached| keep(cached));
+        self.state.write().topics.retain(|_, cached| keep(cached));
     }
 }
 

@@ -1,6 +1,7 @@
 //! A core's report of its room for records. Cores exchange it from cluster version 3 on.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use serde::{Deserialize, Serialize};
 use tiebeam_log::Groups;
@@ -21,14 +22,34 @@ const VERSION: u8 = 0xf2;
 /// must not stop producers.
 const UNMOVED_BYTES_MAX: u64 = 256 * 1024 * 1024;
 
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Default, Serialize, Deserialize)]
 pub(super) struct Report {
     /// Whether the node's log takes no entries.
     pub(super) is_blocked: bool,
     /// The bytes that records may still take. A volume that can't be measured is missing, and has no limit.
-    pub(super) room_bytes: BTreeMap<Volume, u64>,
+    pub(super) room_bytes: BTreeMap<Volume, RoomBytes>,
     /// Why the node refuses new work.
     pub(super) overload: Option<String>,
+}
+
+/// What is left of a volume's room. All partitions take from it at the same time.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(transparent)]
+pub(super) struct RoomBytes(AtomicU64);
+
+impl RoomBytes {
+    pub(super) const fn new(bytes: u64) -> Self {
+        Self(AtomicU64::new(bytes))
+    }
+
+    pub(super) fn left(&self) -> u64 {
+        self.0.load(Ordering::Relaxed)
+    }
+
+    /// Takes `bytes`, or the rest. Returns whether anything was left.
+    pub(super) fn take(&self, bytes: u64) -> bool {
+        self.0.update(Ordering::Relaxed, Ordering::Relaxed, |left| left.saturating_sub(bytes)) > 0
+    }
 }
 
 /// The storage of a core.
@@ -62,7 +83,7 @@ impl Report {
         let mut room_bytes = BTreeMap::new();
         for (volume, space) in directories.spaces() {
             let copies = unmoved.get(&volume).map_or(0, |bytes| UNMOVED_BYTES_MAX.min(*bytes));
-            room_bytes.insert(volume, space.spare_bytes().saturating_sub(copies));
+            room_bytes.insert(volume, RoomBytes::new(space.spare_bytes().saturating_sub(copies)));
         }
         let overload = resources.admit().err().map(|error| error.alarm.to_string());
         Self { is_blocked: groups.blocked().is_some(), room_bytes, overload }
@@ -84,9 +105,10 @@ mod tests {
     /// Sent between nodes of consecutive versions: a change of the format needs a new version.
     #[test]
     fn report_bytes_are_golden() {
-        let room_bytes = [(Volume::Data, 7), (Volume::Memory, 8), (Volume::Directory("c".to_owned()), 9)].into();
+        let room_bytes = [(Volume::Data, 7), (Volume::Memory, 8), (Volume::Directory("c".to_owned()), 9)];
+        let room_bytes = room_bytes.map(|(volume, bytes)| (volume, RoomBytes::new(bytes))).into();
         let report = Report { is_blocked: true, room_bytes, overload: Some("m".to_owned()) };
         assert_eq!(report.encode(), [0xf2, 1, 3, 0, 7, 1, 8, 2, 1, b'c', 9, 1, 1, b'm']);
-        assert_eq!(Report::decode(&report.encode()), Some(report));
+        assert_eq!(format!("{:?}", Report::decode(&report.encode())), format!("{:?}", Some(report)));
     }
 }

@@ -3,13 +3,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
 use tiebeam_metrics::{Histogram, Scrape};
-use tiebeam_world::lock;
+use tiebeam_world::{ReadMostly, lock};
 
 /// The counters of a client since its creation.
 #[derive(Debug, Default)]
 pub(crate) struct Counters {
     /// Records that were published by name and acknowledged, by topic.
-    published: Mutex<BTreeMap<String, u64>>,
+    published: ReadMostly<BTreeMap<String, AtomicU64>>,
     /// The counters of groups by topic and group.
     groups: Mutex<BTreeMap<[String; 2], Arc<GroupCounters>>>,
 }
@@ -47,13 +47,11 @@ impl Latency {
 
 impl Counters {
     pub(crate) fn add_published(&self, topic: &str, records: usize) {
-        let mut published = lock(&self.published);
-        match published.get_mut(topic) {
-            Some(count) => *count += records as u64,
-            None => {
-                published.insert(topic.to_owned(), records as u64);
-            }
+        if let Some(count) = self.published.read().get(topic) {
+            count.fetch_add(records as u64, Ordering::Relaxed);
+            return;
         }
+        *self.published.write().entry(topic.to_owned()).or_default().get_mut() += records as u64;
     }
 
     pub(crate) fn group(&self, topic: &str, group: &str) -> Arc<GroupCounters> {
@@ -64,9 +62,12 @@ impl Counters {
     pub(super) fn measure(&self, scrape: &mut Scrape) {
         let Self { published, groups } = self;
 
-        let published = lock(published).clone();
         let help = "Records that this node published by the name of their topic, and that were acknowledged.";
-        let rows = published.into_iter().map(|(topic, records)| ([topic], records));
+        let rows: Vec<_> = published
+            .read()
+            .iter()
+            .map(|(topic, records)| ([topic.clone()], records.load(Ordering::Relaxed)))
+            .collect();
         scrape.counters("tiebeam_topics_published_records_total", help, ["topic"], rows);
 
         let groups = lock(groups).clone();

@@ -6,7 +6,6 @@ use futures::future::BoxFuture;
 use futures::future::try_join_all;
 use tiebeam_log::ClientError;
 use tiebeam_wire::{GroupId, UpgradeNeeded};
-use tiebeam_world::lock;
 
 use super::Topics;
 use crate::batch::{LARGE_BATCH_BYTES_MAX, PushError, Record, check_record};
@@ -428,9 +427,18 @@ impl Topics {
 
     /// Returns the producer of a topic; makes one if there is none, or if the topic was deleted and created anew.
     fn producer(&self, topic: &TopicMeta) -> Result<Producer, TopicError> {
-        let mut producers = lock(&self.inner.producers);
-        let found = producers.get_mut(&topic.name).filter(|found| found.topic().partitions == topic.partitions);
-        if let Some(found) = found {
+        let is_current = |producer: &Producer| producer.topic().partitions == topic.partitions;
+        if let Some(found) = self.inner.producers.read().get(&topic.name)
+            && is_current(found)
+            && !found.may_resume()
+        {
+            return Ok(found.clone());
+        }
+
+        let mut producers = self.inner.producers.write();
+        if let Some(found) = producers.get_mut(&topic.name)
+            && is_current(found)
+        {
             found.resume();
             return Ok(found.clone());
         }
@@ -454,7 +462,7 @@ impl Topics {
 
     /// Drops a refused producer, so that the next record opens a new one.
     fn drop_producer(&self, topic: &str, refused: &Producer) {
-        let mut producers = lock(&self.inner.producers);
+        let mut producers = self.inner.producers.write();
         if producers.get(topic).is_some_and(|found| found.is_same(refused)) {
             tracing::debug!(topic, "producer was refused, so the next record opens a new one");
             producers.remove(topic);

@@ -1,5 +1,5 @@
 use std::collections::BTreeMap;
-use std::sync::{Arc, RwLock, Weak};
+use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 use futures::FutureExt;
@@ -7,7 +7,7 @@ use futures::future::BoxFuture;
 use tiebeam_cluster::{Cluster, Service};
 use tiebeam_log::{BatchingGuard, Group};
 use tiebeam_wire::{GroupId, codec};
-use tiebeam_world::{read_lock, write_lock};
+use tiebeam_world::ReadMostly;
 use tokio::sync::watch;
 
 use super::leader_service;
@@ -20,14 +20,14 @@ use crate::partition::Partition;
 /// The partitions of which this node holds a replica; serves their records to others. Cheap to clone.
 #[derive(Clone, Debug, Default)]
 pub struct FetchServer {
-    groups: Arc<RwLock<BTreeMap<GroupId, Served>>>,
+    groups: Arc<ReadMostly<BTreeMap<GroupId, Served>>>,
     /// The records that the leaders on this node have read for takes.
     records: Arc<RecordCache>,
 }
 
 /// The partitions of a [`FetchServer`], for a client that may outlive the node.
 #[derive(Clone, Debug)]
-pub(crate) struct LocalReplicas(Weak<RwLock<BTreeMap<GroupId, Served>>>);
+pub(crate) struct LocalReplicas(Weak<ReadMostly<BTreeMap<GroupId, Served>>>);
 
 impl LocalReplicas {
     pub(crate) fn of(server: &FetchServer) -> Self {
@@ -36,7 +36,7 @@ impl LocalReplicas {
 
     pub(crate) fn find(&self, group: GroupId) -> Option<Group<Partition>> {
         let groups = self.0.upgrade()?;
-        read_lock(&groups).get(&group).map(|served| served.group.clone())
+        groups.read().get(&group).map(|served| served.group.clone())
     }
 }
 
@@ -52,7 +52,7 @@ struct Served {
 impl FetchServer {
     /// Serves `group` from now on.
     pub fn insert(&self, group: Group<Partition>) {
-        let mut groups = write_lock(&self.groups);
+        let mut groups = self.groups.write();
         let present = groups.remove(&group.id()).map_or_else(|| watch::Sender::new(()), |served| served.present);
         let service = leader_service::serve(&group, Arc::clone(&self.records));
         groups.insert(group.id(), Served { group, present, _leader_service: service });
@@ -60,29 +60,29 @@ impl FetchServer {
 
     /// Stops serving the group. Fetches that wait for a record are answered with [`FetchReply::NotHere`].
     pub fn remove(&self, group: GroupId) {
-        write_lock(&self.groups).remove(&group);
+        self.groups.write().remove(&group);
     }
 
     /// The replica of `group` on this node.
     #[must_use]
     pub fn find(&self, group: GroupId) -> Option<Group<Partition>> {
-        read_lock(&self.groups).get(&group).map(|served| served.group.clone())
+        self.groups.read().get(&group).map(|served| served.group.clone())
     }
 
     /// All partitions of which this node holds a replica, in order of group.
     #[must_use]
     pub fn groups(&self) -> Vec<Group<Partition>> {
-        read_lock(&self.groups).values().map(|served| served.group.clone()).collect()
+        self.groups.read().values().map(|served| served.group.clone()).collect()
     }
 
     /// Returns the number of these partitions.
     #[must_use]
     pub fn count(&self) -> usize {
-        read_lock(&self.groups).len()
+        self.groups.read().len()
     }
 
     fn subscribe(&self, group: GroupId) -> Option<Replica> {
-        read_lock(&self.groups).get(&group).map(|served| (served.group.clone(), served.present.subscribe()))
+        self.groups.read().get(&group).map(|served| (served.group.clone(), served.present.subscribe()))
     }
 
     /// Returns whether the request `body` waits for a job, or for a record that this node's replica doesn't have.
