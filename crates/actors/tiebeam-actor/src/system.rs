@@ -8,6 +8,7 @@ mod metrics;
 mod names;
 mod offers;
 mod owner;
+mod pending_calls;
 mod processes;
 pub(crate) mod remote;
 mod runtime_calls;
@@ -17,7 +18,7 @@ use std::any::Any;
 use std::fmt;
 use std::future::Future;
 use std::sync::atomic::{AtomicU64, Ordering, fence};
-use std::sync::{Arc, Mutex, MutexGuard, RwLock, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::Duration;
 
 use tiebeam_wire::{Incarnation, NodeId};
@@ -29,7 +30,7 @@ pub use crash_log::Incident;
 pub use introspect::{ProcessInfo, ProcessTree, Rank};
 pub(crate) use offers::Offered;
 pub use supervision::{Load, Supervised};
-use tiebeam_world::{lock, read_lock, undo, write_lock};
+use tiebeam_world::{ReadMostly, lock, undo};
 
 use crate::loss_log::LossLog;
 use crate::mismatches::Mismatches;
@@ -44,8 +45,8 @@ use crash_log::IncidentObserver;
 use names::Names;
 use offers::Offers;
 use owner::Owner;
+use pending_calls::PendingCalls;
 use processes::Processes;
-use remote::PendingCalls;
 
 /// Configures the limits of a [`System`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -103,8 +104,8 @@ struct Inner {
     restarts: AtomicU64,
     processes: Processes,
     names: Mutex<Names>,
-    router: RwLock<Option<Arc<dyn Router>>>,
-    calls: Mutex<PendingCalls>,
+    router: ReadMostly<Option<Arc<dyn Router>>>,
+    calls: PendingCalls,
     mismatches: Mismatches,
     backpressure: Backpressure,
     offers: Offers,
@@ -145,8 +146,8 @@ impl System {
             restarts: AtomicU64::new(0),
             processes: Processes::default(),
             names: Mutex::default(),
-            router: RwLock::default(),
-            calls: Mutex::default(),
+            router: ReadMostly::default(),
+            calls: PendingCalls::default(),
             mismatches: Mismatches::default(),
             backpressure: Backpressure::default(),
             offers: Offers::default(),
@@ -430,14 +431,14 @@ impl scheduler::Hooks for Hooks {
             process.abandon();
         }
         // The router may refer to the system too.
-        drop(write_lock(&inner.router).take());
+        drop(inner.router.write().take());
     }
 }
 
 impl Hooks {
     fn with_router<T>(&self, work: impl FnOnce(&dyn Router) -> T) -> Option<T> {
         // Cloned, because the signals that the router delivers may be answered at once, which locks the router again.
-        let router = read_lock(&self.0.upgrade()?.router).clone();
+        let router = self.0.upgrade()?.router.read().clone();
         router.map(|router| work(&*router))
     }
 }

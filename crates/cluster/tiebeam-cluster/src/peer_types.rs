@@ -5,19 +5,18 @@
 //! equal programs that takes one round trip for each type.
 
 use std::collections::BTreeMap;
-use std::sync::RwLock;
 use std::time::Duration;
 
 use tiebeam_crdt::ReplicaId;
 use tiebeam_wire::{Incarnation, Instant, NodeId};
-use tiebeam_world::{read_lock, write_lock};
+use tiebeam_world::ReadMostly;
 
 /// How long a node isn't asked again for a type. It learns of its own types only as it uses them.
 const ASK_PAUSE: Duration = Duration::from_secs(1);
 
 /// What the reachable nodes have said about the types that were sent to them.
 #[derive(Debug, Default)]
-pub(crate) struct PeerTypes(RwLock<BTreeMap<NodeId, Peer>>);
+pub(crate) struct PeerTypes(ReadMostly<BTreeMap<NodeId, Peer>>);
 
 #[derive(Debug)]
 struct Peer {
@@ -35,14 +34,14 @@ enum Knowledge {
 impl PeerTypes {
     #[inline]
     pub(crate) fn is_confirmed(&self, node: NodeId, fingerprint: u32) -> bool {
-        let peers = read_lock(&self.0);
+        let peers = self.0.read();
         peers.get(&node).and_then(|peer| peer.types.get(&fingerprint)) == Some(&Knowledge::Confirmed)
     }
 
     /// Returns whether `peer` should be asked for a type now, and if so takes it as asked.
     pub(crate) fn begin_asking(&self, now: Instant, peer: ReplicaId, fingerprint: u32) -> bool {
         let new = || Peer { incarnation: peer.incarnation, types: BTreeMap::new() };
-        let mut peers = write_lock(&self.0);
+        let mut peers = self.0.write();
         let known = peers.entry(peer.node).or_insert_with(new);
         if known.incarnation != peer.incarnation {
             *known = new();
@@ -61,7 +60,7 @@ impl PeerTypes {
 
     /// Takes the answer of a peer, if it was asked.
     pub(crate) fn confirm(&self, peer: ReplicaId, fingerprint: u32) {
-        let mut peers = write_lock(&self.0);
+        let mut peers = self.0.write();
         let known = peers.get_mut(&peer.node).filter(|known| known.incarnation == peer.incarnation);
         if let Some(knowledge) = known.and_then(|known| known.types.get_mut(&fingerprint)) {
             *knowledge = Knowledge::Confirmed;
@@ -70,7 +69,7 @@ impl PeerTypes {
 
     /// Forgets a node that is out of reach or has restarted, perhaps with another program.
     pub(crate) fn forget(&self, node: NodeId) {
-        write_lock(&self.0).remove(&node);
+        self.0.write().remove(&node);
     }
 }
 

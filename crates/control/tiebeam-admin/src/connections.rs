@@ -241,7 +241,7 @@ impl Connections {
         let idle_since = Arc::new(AtomicU64::new(self.next_moment()));
         let connection = Connection { idle_since: Arc::clone(&idle_since), close: Arc::clone(&close) };
 
-        let slot = self.0.limit.admit(|_| connection)?;
+        let slot = self.0.limit.admit(connection)?;
         Some(ConnectionSlot {
             _slot: slot,
             connections: self.clone(),

@@ -85,9 +85,9 @@ impl<E: Eviction> ConnectionLimit<E> {
         self.lock().connections.len()
     }
 
-    /// Adds the connection that `describe` returns, at the limit in place of an evicted one. Returns none if all
+    /// Adds a connection, at the limit in place of an evicted one. Returns none if all
     /// others must stay.
-    pub fn admit(&self, describe: impl FnOnce(&mut E) -> E::Connection) -> Option<Slot<E>> {
+    pub fn admit(&self, connection: E::Connection) -> Option<Slot<E>> {
         let mut open = self.lock();
         if open.connections.len() >= self.max && !open.evict() {
             return None;
@@ -95,7 +95,6 @@ impl<E: Eviction> ConnectionLimit<E> {
 
         open.last_id += 1;
         let id = ConnectionId(open.last_id);
-        let connection = describe(&mut open.eviction);
         open.connections.insert(id, connection);
         Some(Slot { id, open: Arc::clone(&self.open) })
     }
@@ -113,11 +112,6 @@ impl<E: Eviction> OpenConnections<E> {
         let Some(connection) = self.connections.remove(&id) else { return false };
         E::close(connection);
         true
-    }
-
-    /// Returns a connection, unless it has ended or was evicted.
-    pub fn connection_mut(&mut self, id: ConnectionId) -> Option<&mut E::Connection> {
-        self.connections.get_mut(&id)
     }
 
     /// Returns all connections, the oldest first.
@@ -187,21 +181,21 @@ mod tests {
 
     fn connect(limit: &ConnectionLimit<OldestIdle>) -> Option<(Rc<Client>, Slot<OldestIdle>)> {
         let client = Rc::new(Client::default());
-        let slot = limit.admit(|_| Rc::clone(&client))?;
+        let slot = limit.admit(Rc::clone(&client))?;
         Some((client, slot))
     }
 
     #[test]
     fn full_limit_refuses_until_a_slot_is_dropped() {
         let limit = ConnectionLimit::without_eviction(2);
-        let first = limit.admit(|_| ()).unwrap();
-        let _second = limit.admit(|_| ()).unwrap();
-        assert!(limit.admit(|_| ()).is_none());
+        let first = limit.admit(()).unwrap();
+        let _second = limit.admit(()).unwrap();
+        assert!(limit.admit(()).is_none());
         assert_eq!(limit.count(), 2);
 
         drop(first);
         assert_eq!(limit.count(), 1);
-        assert!(limit.admit(|_| ()).is_some());
+        assert!(limit.admit(()).is_some());
     }
 
     #[test]
@@ -223,7 +217,7 @@ mod tests {
         let limit = ConnectionLimit::new(1, OldestIdle);
         let (_, evicted) = connect(&limit).unwrap();
         let (_, successor) = connect(&limit).unwrap();
-        assert!(limit.lock().connection_mut(evicted.id()).is_none());
+        assert!(limit.lock().connections_mut().all(|(id, _)| id != evicted.id()));
 
         drop(evicted);
         let open: Vec<ConnectionId> = limit.lock().connections_mut().map(|(id, _)| id).collect();

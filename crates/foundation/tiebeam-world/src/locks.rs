@@ -26,7 +26,7 @@ pub fn write_lock<T: ?Sized>(lock: &RwLock<T>) -> RwLockWriteGuard<'_, T> {
 /// A [`RwLock`] for a value that every operation reads and few change, such as the table of a node's connections.
 ///
 /// The readers of a plain `RwLock` all write to its counter, so their processors wait for that cache line. Here the
-/// threads are spread over several locks, and a writer takes them all. It takes about 1 KiB, so don't use one for each
+/// threads are spread over eight locks, and a writer takes them all. It takes about 1 KiB, so don't use one for each
 /// group or peer.
 #[derive(Debug, Default)]
 pub struct ReadMostly<T>(ShardedLock<T>);

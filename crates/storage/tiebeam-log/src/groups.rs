@@ -520,11 +520,6 @@ impl Inner {
                 .boxed()
             }
         };
-
-        // A read changes nothing. On its caller's thread it wakes no other, and leaves the group's thread to the writes.
-        if kind == Kind::Query {
-            return answer;
-        }
         async move { tasks.run("log.request", answer).await }.boxed()
     }
 

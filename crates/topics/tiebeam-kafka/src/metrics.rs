@@ -1,17 +1,16 @@
 use std::collections::BTreeMap;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use kafka_protocol::messages::ApiKey;
 use tiebeam_metrics::Scrape;
-use tiebeam_world::lock;
+use tiebeam_world::ReadMostly;
 
 /// The counters of the listener since its start.
 #[derive(Debug, Default)]
 pub(crate) struct Counters {
     /// The names and counts of requests by API key.
-    requests: Mutex<BTreeMap<i16, (String, u64)>>,
+    requests: ReadMostly<BTreeMap<i16, (String, AtomicU64)>>,
     pub(crate) produced_records: AtomicU64,
     pub(crate) produced_bytes: AtomicU64,
     pub(crate) fetched_bytes: AtomicU64,
@@ -22,9 +21,14 @@ pub(crate) struct Counters {
 
 impl Counters {
     pub(crate) fn count_request(&self, key: ApiKey) {
-        let mut requests = lock(&self.requests);
-        let (_, count) = requests.entry(key as i16).or_insert_with(|| (format!("{key:?}"), 0));
-        *count += 1;
+        if let Some((_, count)) = self.requests.read().get(&(key as i16)) {
+            count.fetch_add(1, Ordering::Relaxed);
+            return;
+        }
+
+        let mut requests = self.requests.write();
+        let (_, count) = requests.entry(key as i16).or_insert_with(|| (format!("{key:?}"), AtomicU64::new(0)));
+        *count.get_mut() += 1;
     }
 
     pub(crate) fn count_refused_connection(&self) {
@@ -41,8 +45,8 @@ impl Counters {
     }
 
     pub(crate) fn measure(&self, scrape: &mut Scrape) {
-        let requests: Vec<(String, u64)> = lock(&self.requests).values().cloned().collect();
-        let rows = requests.into_iter().map(|(kind, count)| ([kind], count));
+        let row = |(kind, count): &(String, AtomicU64)| ([kind.clone()], count.load(Ordering::Relaxed));
+        let rows: Vec<_> = self.requests.read().values().map(row).collect();
         scrape.counters("tiebeam_kafka_requests_total", "Requests of Kafka clients.", ["request"], rows);
 
         let mut counter = |name: &str, help: &str, counter: &AtomicU64| {

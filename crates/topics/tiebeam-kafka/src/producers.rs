@@ -6,7 +6,6 @@
 //! begin at 0.
 
 use std::collections::HashMap;
-use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 use kafka_protocol::ResponseError;
@@ -15,7 +14,7 @@ use tiebeam_topics::batch::ProducerStamp;
 use tiebeam_topics::catalog::PartitionMeta;
 use tiebeam_topics::partition::{OpenReply, Opened, name_of_kafka_producer};
 use tiebeam_wire::GroupId;
-use tiebeam_world::lock;
+use tiebeam_world::ReadMostly;
 
 /// The most producers that a node remembers; beyond that, the node forgets all and looks them up again.
 const KNOWN_MAX: usize = 100_000;
@@ -39,13 +38,9 @@ impl ClientProducer {
 
 /// The ids and epochs that partitions gave to the producers of Kafka's clients.
 #[derive(Debug, Default)]
-pub(crate) struct Producers(Mutex<HashMap<(GroupId, ClientProducer), (i64, i16)>>);
+pub(crate) struct Producers(ReadMostly<HashMap<(GroupId, ClientProducer), (i64, i16)>>);
 
 impl Producers {
-    fn known(&self) -> MutexGuard<'_, HashMap<(GroupId, ClientProducer), (i64, i16)>> {
-        lock(&self.0)
-    }
-
     /// Translates the stamp of a client's batch into that of the partition.
     pub(crate) async fn translate(
         &self,
@@ -55,7 +50,7 @@ impl Producers {
         timeout: Duration,
     ) -> Result<ProducerStamp, ResponseError> {
         let client = ClientProducer { id: stamp.id, epoch: stamp.epoch };
-        let known = self.known().get(&(partition.group, client)).copied();
+        let known = self.0.read().get(&(partition.group, client)).copied();
         let (id, epoch) = match known {
             Some(known) => known,
             None => {
@@ -66,7 +61,7 @@ impl Producers {
                 }
                 let opened = open(topics, partition, client, USE, timeout).await?;
 
-                let mut known = self.known();
+                let mut known = self.0.write();
                 if known.len() >= KNOWN_MAX {
                     known.clear();
                 }
@@ -79,7 +74,7 @@ impl Producers {
 
     /// Forgets a producer, so that the next batch opens it again.
     pub(crate) fn forget(&self, partition: &PartitionMeta, stamp: ProducerStamp) {
-        self.known().remove(&(partition.group, ClientProducer { id: stamp.id, epoch: stamp.epoch }));
+        self.0.write().remove(&(partition.group, ClientProducer { id: stamp.id, epoch: stamp.epoch }));
     }
 }
 

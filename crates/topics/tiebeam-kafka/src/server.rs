@@ -206,7 +206,7 @@ async fn accept(listener: Arc<TcpListener>, broker: Arc<Broker>, connections: Ar
     let (_open, closed) = watch::channel(());
     loop {
         let (stream, from) = tiebeam_listener::accept(&listener, "Kafka's clients", || ()).await;
-        match connections.admit(|_| ()) {
+        match connections.admit(()) {
             Some(slot) => serve(stream, from, Arc::clone(&broker), slot, closed.clone()),
             None => {
                 broker.counters.count_refused_connection();

@@ -5,11 +5,11 @@
 mod lookup;
 
 use std::collections::HashMap;
-use std::sync::Mutex;
 
 use sha2::{Digest, Sha256};
 use tiebeam_topics::catalog::TopicMeta;
 use tiebeam_wire::Instant;
+use tiebeam_world::ReadMostly;
 use uuid::Uuid;
 
 /// Returns the id of `topic`. It is never the nil UUID, which means that a topic has none.
@@ -22,7 +22,7 @@ pub(crate) fn topic_id(topic: &TopicMeta) -> Uuid {
 /// The names of all topics by their ids, as they were last listed.
 #[derive(Default)]
 pub(crate) struct TopicNames {
-    by_id: Mutex<HashMap<Uuid, String>>,
+    by_id: ReadMostly<HashMap<Uuid, String>>,
     /// When the last listing began. Locked during a listing, so that concurrent lookups share one.
     listed_at: tokio::sync::Mutex<Option<Instant>>,
 }

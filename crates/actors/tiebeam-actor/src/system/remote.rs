@@ -2,22 +2,20 @@
 //!
 //! [`System::route`] hands a signal to the router, and the router of the other node passes it to [`System::deliver`].
 //! A message goes into its receiver's mailbox still encoded. Its reply comes back the same way, and completes the call
-//! that waits in [`PendingCalls`]. `addr/remote.rs` is the sending side of casts and calls.
+//! that waits in `pending_calls.rs`. `addr/remote.rs` is the sending side of casts and calls.
 
-use std::collections::BTreeMap;
-use std::fmt;
 use std::future::Future;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use tiebeam_wire::message::Format;
 use tiebeam_wire::{Incarnation, NodeId, TraceContext};
-use tiebeam_world::{lock, read_lock, write_lock};
 use tokio::sync::oneshot;
 
 use super::System;
+use super::pending_calls::{Callback, ReplyHandler, WaitingCall};
 use crate::mismatches::Mismatches;
 use crate::process::{Delivered, InboundMessage, MailboxLimit, Rejected, RemoteCaller};
 use crate::remote::TracedMessage;
@@ -25,47 +23,6 @@ use crate::remote::runtime_calls::SPAWN_TAG;
 use crate::scheduler::{Flush, yield_now};
 use crate::signal::Signal;
 use crate::{CallError, Dest, ExitReason, NoConnection, Pid, Ref, RemoteSignal, RoomFuture, Router};
-
-/// Pending calls to other nodes, by the serial of their [`Ref`].
-#[derive(Debug, Default)]
-pub(super) struct PendingCalls {
-    waiting: BTreeMap<u64, WaitingCall>,
-}
-
-#[derive(Debug)]
-struct WaitingCall {
-    node: NodeId,
-    /// `None` if the call was sent to a name.
-    incarnation: Option<Incarnation>,
-    caller: ReplyHandler,
-}
-
-/// What to do with a reply.
-enum ReplyHandler {
-    /// Pass it to the call that awaits it.
-    Call(oneshot::Sender<Result<Bytes, CallError>>),
-    /// Run a callback at once, before later signals of the same sender are received.
-    Callback(Callback),
-}
-
-/// Runs once, with the sender of the reply and the reply.
-pub(crate) type Callback = Box<dyn FnOnce(Pid, Result<Bytes, CallError>) + Send>;
-
-impl ReplyHandler {
-    fn complete(self, from: Pid, answer: Result<Bytes, CallError>) {
-        match self {
-            // The caller may have stopped waiting.
-            Self::Call(caller) => drop(caller.send(answer)),
-            Self::Callback(then) => then(from, answer),
-        }
-    }
-}
-
-impl fmt::Debug for ReplyHandler {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(if matches!(self, Self::Call(_)) { "Call" } else { "Callback" })
-    }
-}
 
 /// A pending call to another node. Removed from the table when dropped, so that a late reply is discarded.
 #[derive(Debug)]
@@ -77,7 +34,7 @@ pub(crate) struct PendingCall {
 
 impl Drop for PendingCall {
     fn drop(&mut self) {
-        self.system.calls().waiting.remove(&self.call.serial);
+        self.system.inner.calls.remove(self.call.serial);
     }
 }
 
@@ -97,7 +54,7 @@ struct ArrivedMessage {
 
 impl System {
     pub(crate) fn describe_for(&self, to: &[NodeId], message: &mut Bytes) {
-        if let Some(router) = read_lock(&self.inner.router).as_ref() {
+        if let Some(router) = self.inner.router.read().as_ref() {
             router.describe_for(to, message);
         }
     }
@@ -109,14 +66,14 @@ impl System {
     /// Installs the router that sends signals to other nodes. Without a router, sending fails with [`NoConnection`].
     #[doc(hidden)]
     pub fn install_router(&self, router: Arc<dyn Router>) {
-        *write_lock(&self.inner.router) = Some(router);
+        *self.inner.router.write() = Some(router);
     }
 
     /// Returns the best format of messages that all of `nodes` are known to read. They may include this node.
     #[must_use]
     #[doc(hidden)]
     pub fn format_for(&self, nodes: impl IntoIterator<Item = NodeId>) -> Format {
-        let router = read_lock(&self.inner.router);
+        let router = self.inner.router.read();
         let is_checked = |node| {
             node == self.node() || router.as_ref().is_some_and(|router| router.format_for(node) == Format::Checked)
         };
@@ -192,12 +149,7 @@ impl System {
     /// `NoConnection`. Don't deliver signals of that connection afterwards.
     #[doc(hidden)]
     pub fn node_down(&self, node: NodeId, incarnation: Incarnation) {
-        let lost: Vec<_> = {
-            let mut calls = self.calls();
-            let is_lost =
-                |call: &WaitingCall| call.node == node && call.incarnation.is_none_or(|called| called == incarnation);
-            calls.waiting.extract_if(.., |_, call| is_lost(call)).map(|(_, call)| call.caller).collect()
-        };
+        let lost = self.inner.calls.remove_lost(node, incarnation);
         tracing::debug!(%node, %incarnation, calls = lost.len(), "node is lost, ending its calls, links and monitors");
         for caller in lost {
             caller.complete(Pid { node, incarnation, serial: 0 }, Err(CallError::NoConnection));
@@ -216,7 +168,7 @@ impl System {
 
     /// Sends a signal to another node. Returns a future to await before the next one, if too much data is queued.
     pub(crate) fn route(&self, to: NodeId, signal: RemoteSignal) -> Result<Option<RoomFuture>, NoConnection> {
-        let router = read_lock(&self.inner.router);
+        let router = self.inner.router.read();
         let router = router.as_ref().ok_or(NoConnection)?;
         let bytes = signal.body_bytes();
         let room = router.route_checked(to, signal)?;
@@ -259,7 +211,7 @@ impl System {
     /// Fails pending calls whose message could not be sent.
     pub(crate) fn fail_calls(&self, serials: &[u64], error: &CallError) {
         for serial in serials {
-            let waiting = self.calls().waiting.remove(serial);
+            let waiting = self.inner.calls.remove(*serial);
             if let Some(waiting) = waiting {
                 waiting.caller.complete(self.root(), Err(error.clone()));
             }
@@ -299,12 +251,8 @@ impl System {
             Dest::Name(_) => None,
         };
 
-        let mut calls = self.calls();
-        if calls.waiting.len() >= self.inner.config.remote_calls_max as usize {
-            return Err(caller);
-        }
-        calls.waiting.insert(call.serial, WaitingCall { node, incarnation, caller });
-        Ok(())
+        let waiting = WaitingCall { node, incarnation, caller };
+        self.inner.calls.insert(call.serial, waiting, self.inner.config.remote_calls_max as usize)
     }
 
     /// Sends a signal to a process on another node. If that fails, its sender is told as if the process had ended.
@@ -401,21 +349,9 @@ impl System {
             return;
         }
 
-        let mut calls = self.calls();
-        // Only the node that was called may reply.
-        if calls.waiting.get(&call.serial).is_none_or(|waiting| waiting.node != from.node) {
-            return;
-        }
-        let waiting = calls.waiting.remove(&call.serial);
-        drop(calls);
-
-        if let Some(waiting) = waiting {
+        if let Some(waiting) = self.inner.calls.remove_answered(call.serial, from.node) {
             waiting.caller.complete(from, result);
         }
-    }
-
-    fn calls(&self) -> MutexGuard<'_, PendingCalls> {
-        lock(&self.inner.calls)
     }
 }
 

@@ -56,7 +56,7 @@ pub(super) struct Shared {
     pub(super) tasks: TaskGroup,
     pub(super) silence: SilenceLimits,
     probes: Arc<PathProbes>,
-    /// As many as there are shards, so that the connections share neither a lock nor a thread for their timers.
+    /// The connections are spread over as many sets of timers as there are shards. Each has a task that moves by load.
     timers: Box<[Timers]>,
     /// Taken for each datagram, but only by the thread that has `receiver`.
     routes: Mutex<Routes>,

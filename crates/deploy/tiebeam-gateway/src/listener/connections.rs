@@ -125,7 +125,7 @@ impl Connections {
     pub(super) fn admit(&self) -> Option<Slot> {
         let connection = Arc::new(Connection { was_used: AtomicBool::new(true), ..Connection::default() });
         let entry = Entry { connection: Arc::clone(&connection), unused: Duration::ZERO, silent: Duration::ZERO };
-        let Some(slot) = self.limit.admit(|_| entry) else {
+        let Some(slot) = self.limit.admit(entry) else {
             self.count_refusal();
             return None;
         };

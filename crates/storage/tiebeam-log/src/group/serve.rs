@@ -184,14 +184,7 @@ impl Replica {
         encode_answer(result.map(AppendAnswer::from))
     }
 
-    /// Confirms the leadership on the group's thread, for all reads that wait on their own threads.
-    async fn read_round(self: &Arc<Self>) -> Result<(), ProposeError> {
-        let replica = Arc::clone(self);
-        let round = async move { replica.linearize(openraft::ReadPolicy::ReadIndex).await };
-        self.tasks().run("log.read_round", Box::pin(round)).await
-    }
-
-    pub(crate) async fn serve_group(self: &Arc<Self>, kind: Kind, asker: Asker, body: Bytes) -> Result<Bytes, Refusal> {
+    pub(crate) async fn serve_group(&self, kind: Kind, asker: Asker, body: Bytes) -> Result<Bytes, Refusal> {
         self.parts.recovery.check_serving()?;
 
         // A follower that restores a snapshot holds its state's lock for long. Each request would take a thread.
@@ -205,7 +198,8 @@ impl Replica {
             }
             Kind::ProposeAll => Box::pin(self.propose_all(decode_request(&body)?)).await,
             Kind::Query => {
-                let linear = self.read_rounds.confirm(self.read_round());
+                let round = async { self.linearize(openraft::ReadPolicy::ReadIndex).await };
+                let linear = self.read_rounds.confirm(round);
                 match tiebeam_world::timeout(LINEARIZE_TIMEOUT, linear).await {
                     Ok(result) => reply_of(result.map(|()| self.shared.read().query(&body))),
                     Err(_) => {

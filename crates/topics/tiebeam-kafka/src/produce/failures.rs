@@ -4,14 +4,13 @@
 //! topic gets its leader, the second one would be stored before it.
 
 use std::collections::HashMap;
-use std::sync::Mutex;
 use std::time::Duration;
 
 use kafka_protocol::ResponseError;
 use tiebeam_topics::batch::ProducerStamp;
 use tiebeam_topics::partition::FirstSequence;
 use tiebeam_wire::Instant;
-use tiebeam_world::{lock, now};
+use tiebeam_world::{ReadMostly, now};
 
 use crate::topic_partition::TopicPartition;
 
@@ -28,12 +27,12 @@ type Key = (i64, i16, String, i32);
 /// The lowest sequence of each producer and partition that has failed since the last success, and the time of the
 /// latest failure.
 #[derive(Debug, Default)]
-pub(crate) struct FailedBatches(Mutex<HashMap<Key, (i32, Instant)>>);
+pub(crate) struct FailedBatches(ReadMostly<HashMap<Key, (i32, Instant)>>);
 
 impl FailedBatches {
     /// Returns the sequences with which the producer of `stamp` may begin.
     pub(super) fn first_sequence(&self, target: TopicPartition<'_>, stamp: ProducerStamp) -> FirstSequence {
-        let known = lock(&self.0);
+        let known = self.0.read();
         // Usually nothing has failed, and no key needs to be allocated.
         if known.is_empty() {
             return FirstSequence::Any;
@@ -47,10 +46,13 @@ impl FailedBatches {
 
     /// Notes the `error` of a batch, or its success.
     pub(super) fn note(&self, target: TopicPartition<'_>, stamp: ProducerStamp, error: Option<ResponseError>) {
-        let mut known = lock(&self.0);
+        if error.is_none() && self.0.read().is_empty() {
+            return;
+        }
+
+        let mut known = self.0.write();
         let key = || key_of(target, stamp);
         match error {
-            None if known.is_empty() => {}
             None => {
                 known.remove(&key());
             }

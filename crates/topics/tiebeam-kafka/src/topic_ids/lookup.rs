@@ -2,7 +2,6 @@
 
 use kafka_protocol::ResponseError;
 use tiebeam_topics::catalog::{TopicError, TopicMeta};
-use tiebeam_world::lock;
 use uuid::Uuid;
 
 use super::{TopicNames, topic_id};
@@ -23,7 +22,7 @@ impl Broker {
     async fn name_of(&self, id: Uuid) -> Result<Option<String>, TopicError> {
         let TopicNames { by_id, listed_at } = &self.topic_names;
         let asked_at = tiebeam_world::now();
-        let known = || lock(by_id).get(&id).cloned();
+        let known = || by_id.read().get(&id).cloned();
         if let Some(name) = known() {
             return Ok(Some(name));
         }
@@ -31,7 +30,7 @@ impl Broker {
         if listed_at.is_none_or(|at| at < asked_at) {
             let began = tiebeam_world::now();
             let topics = self.topics.admin().list().await?;
-            *lock(by_id) = topics.into_iter().map(|topic| (topic_id(&topic), topic.name)).collect();
+            *by_id.write() = topics.into_iter().map(|topic| (topic_id(&topic), topic.name)).collect();
             *listed_at = Some(began);
         }
         Ok(known())
