@@ -8,8 +8,8 @@
 #   TEST_BUILD=whole   `test` uses the build of `test-slow`, so that both need one build
 #   DEMO_EXIT=1        the demo exits when it is done; status 0 only if every total is exact
 #   BINDIR=DIR         where `install-demo` puts the program, cargo's ~/.cargo/bin if unset
-#   BINARY=FILE        the program for `dist` and the tests with other systems, or a static one for `image` and `testbed-up`
-#   WHEEL_BINARY=FILE  the program for the wheels of `dist` and `wheels`, without the feature kafka-bridge
+#   BINARY=FILE        the program for `packages` and the tests with other systems, or a static one for `image` and `testbed-up`
+#   WHEEL_BINARY=FILE  the program for `packages` and `wheels`, without the feature kafka-bridge
 #   GB=10              gigabytes that `retention` writes and `restart` keeps
 #   NODES=5            how many nodes `testbed-up` starts, 3 to 15
 
@@ -127,7 +127,7 @@ actionlint: ## check the workflows of GitHub Actions; needs micromamba
 
 ##@ Images and other tasks
 
-program: ## build the program that a release publishes, with all features
+program: ## build the optimised program with all features
 ifndef BINARY
 	cargo build --release --locked -p tiebeam-cli --all-features
 endif
@@ -144,7 +144,17 @@ wheels: ## build the wheels of the Python package and of the command in target/w
 	@$(MAKE) --no-print-directory wheel-program
 	scripts/wheels.sh $(WHEEL_PROGRAM) $(TARGET)/wheels
 
-dist: ## build what a release publishes, with all features: archive, Debian package, wheels and checksums in target/dist, and the image; rehearse publishing the crates
+PUBLISHED := $(TARGET)/profile-guided
+dist: ## build what a release publishes: the `packages` of a program with link-time and profile-guided optimisation
+ifdef BINARY
+	@$(MAKE) --no-print-directory packages
+else
+	scripts/dist.sh --check
+	scripts/build-published.sh $(PUBLISHED)
+	@$(MAKE) --no-print-directory packages BINARY=$(PUBLISHED)/tiebeam WHEEL_BINARY=$(or $(WHEEL_BINARY),$(PUBLISHED)/tiebeam-for-wheel)
+endif
+
+packages: ## pack the `program`: archive, Debian package, wheels and checksums in target/dist, and the image; rehearse publishing the crates
 	scripts/dist.sh --check
 	scripts/publish.sh --rehearse $(TARGET)/crates
 	@$(MAKE) --no-print-directory wheel-program

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Installs the programs that the tests need. If one can't be installed, prints which tests are skipped and why.
 #
-#   scripts/setup-tests.sh [quick|python]      only what `make test` or `make test-python` needs
+#   scripts/setup-tests.sh [quick|python|kafka]      only what `make test` or `make test-python` needs, or only the clients of Kafka
 set -euo pipefail
 cd "$(dirname "$0")/.."
 readonly NEXTEST=0.9.132 PYTHON_OLDEST=3.11
@@ -116,6 +116,11 @@ ensure_pythons_for_tests() {
 if [ "${1:-}" = python ]; then
     ensure_pythons_for_tests
     exit 0
+fi
+
+if [ "${1:-}" = kafka ]; then
+    [ -e target/tools/kafka-clients/complete ] || install_kafka_clients
+    exit
 fi
 
 command -v cargo >/dev/null || { say "cargo is missing: install Rust 1.100 or newer" >&2; exit 1; }

@@ -53,7 +53,7 @@ jobs:
           - { runner: ubuntu-24.04, architecture: amd64 }
           - { runner: ubuntu-24.04-arm, architecture: arm64 }
     runs-on: ${{ matrix.runner }}
-    timeout-minutes: 90
+    timeout-minutes: 240
     permissions:
       contents: read
       packages: write
@@ -64,12 +64,18 @@ jobs:
       - name: Check that the tag is the version
         run: grep -qx "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
       - run: scripts/set-repository.sh "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY"
+      - run: sudo rm -rf /usr/local/lib/android /usr/share/dotnet
       # On Debian 12, so that the program needs no newer libraries. The container uses the runner's Docker.
       - name: Build the archive, the package, the wheels and the images
         run: |
-          docker run --rm --volume "$PWD:/source" --workdir /source --volume /var/run/docker.sock:/var/run/docker.sock \
+          docker run --rm --env CI --volume "$PWD:/source" --workdir /source --volume /var/run/docker.sock:/var/run/docker.sock \
             --volume /usr/bin/docker:/usr/bin/docker:ro --volume /usr/libexec/docker:/usr/libexec/docker:ro \
-            rust:1.100.1-bookworm sh -ec 'apt-get update -qq; apt-get install -y -qq python3-venv; make dist operator-image'
+            rust:1.100.1-bookworm sh -ec '
+              apt-get update -qq
+              apt-get install -y -qq nginx python3-venv wrk
+              rustup component add llvm-tools
+              rustup target add wasm32-unknown-unknown
+              make dist operator-image'
           docker tag "tiebeam:${GITHUB_REF_NAME#v}" tiebeam:latest
           cp target/dist/tiebeam* .
           # The pure wheel is the same for both architectures.

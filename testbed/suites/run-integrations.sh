@@ -11,7 +11,7 @@ mkdir -p target/integrations
 run() {
     local log=target/integrations/$1.log status=0 result=passed
     # The caller has made what the parts have in common.
-    make --assume-old={dist,program,test-tools} "$1" >"$log" 2>&1 || { status=1; result="FAILED, see $log"; }
+    make --assume-old={packages,program,test-tools} "$1" >"$log" 2>&1 || { status=1; result="FAILED, see $log"; }
     printf '%-24s %5d s  %s\n' "$1" "$SECONDS" "$result"
     return "$status"
 }

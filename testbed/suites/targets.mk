@@ -44,7 +44,7 @@ workflow-cases: ## run the recorded executions of AWS Step Functions in the fold
 
 ##@ Tests with other systems
 
-# These share two builds: the program that a release publishes, and the tests. BINARY names another program with all features.
+# These share two builds: the program with all features, and the tests. BINARY names another program with all features.
 # Most of them wait much of the time, so JOBS of them run at once, the longest first. Those that measure a time run alone.
 JOBS ?= 3
 INTEGRATIONS := kubernetes-integration map-integration backup-integration alerts-integration mirror-integration docker-integration \
@@ -57,7 +57,7 @@ export PATH := $(PATH):$(CURDIR)/target/tools/nextest/bin
 PREVIOUS_RELEASE := f10d5a0
 PREVIOUS := target/releases/$(PREVIOUS_RELEASE)/target/debug/tiebeam
 
-test-integrations: dist test-tools build-tests $(PREVIOUS) ## run all of the following, which install their large real parts; a part that can't be installed fails
+test-integrations: packages test-tools build-tests $(PREVIOUS) ## run all of the following, which install their large real parts; a part that can't be installed fails
 	@testbed/suites/run-integrations.sh $(JOBS) "$(INTEGRATIONS)" "$(TIMED_INTEGRATIONS)"
 
 $(PREVIOUS):
@@ -69,7 +69,7 @@ test-tools:
 alerts-integration: program test-tools ## cause the fault of each alert on real nodes, and see it fire in a real Prometheus
 	testbed/suites/monitoring/alerts-test.py --binary $(PROGRAM) $(ARGS)
 
-backup-integration: dist test-tools $(PREVIOUS) ## back up under load to a real S3 server, also from the image over HTTPS; restore, and compare
+backup-integration: packages test-tools $(PREVIOUS) ## back up under load to a real S3 server, also from the image over HTTPS; restore, and compare
 	testbed/suites/backup/setup-s3.sh
 	testbed/suites/backup/backup-test.py --bin $(PROGRAM) --gb 0.1 --workflows 1000 --cores 1 3
 	target/tools/kafka-clients/bin/python testbed/suites/backup/https-backup-test.py --bin $(PROGRAM) --previous $(PREVIOUS) \
@@ -132,7 +132,7 @@ new-test: program ## run the YAML and Rust applications of `tiebeam new`, the la
 	testbed/suites/manual/new-application.py $(PROGRAM)
 	testbed/suites/manual/new-application.py $(PROGRAM) --language rust --target-dir target/new-application
 
-python-first-minute: $(if $(WHEELS),,dist) ## install the wheels without Rust, and time the way to a finished workflow; WHEELS=DIR has other wheels
+python-first-minute: $(if $(WHEELS),,packages) ## install the wheels without Rust, and time the way to a finished workflow; WHEELS=DIR has other wheels
 	testbed/suites/python/first-minute.py $(or $(WHEELS),$(TARGET)/dist)
 
 rabbitmq-integration: program test-tools ## test the bridges against a real RabbitMQ, and move 300,000 messages through a topic under faults
@@ -148,7 +148,7 @@ schemas-integration: program ## write and read records with the Avro, protobuf a
 services-integration: program ## deploy containers on whole nodes and the real Docker Engine, and kill them and their edge
 	testbed/suites/services/test-image.sh tiebeam-test-$$$$ testbed/suites/services/service-containers.py --bin $(PROGRAM)
 
-package-integration: dist ## install the Debian package on a system without Rust, and run a node and the demo there; needs root
+package-integration: packages ## install the Debian package on a system without Rust, and run a node and the demo there; needs root
 	testbed/suites/release/package-test.sh $(TARGET)/dist $(ARGS)
 
 small-programs: program ## run programs with the features `cluster` and `durable` alone, as edges of whole cores, and with what they must refuse

@@ -10,7 +10,7 @@ import os
 import shutil
 import signal
 import sys
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
@@ -31,15 +31,16 @@ class Scenario(NamedTuple):
     peers: Mapping[str, Measure]
     # Programs and files.
     needs: list[str | Path]
+    peers_need: Sequence[str] = ()
 
 
 SCENARIOS = {
     "idle": Scenario(ours.idle, {}, []),
-    "keys": Scenario(ours.keys, {"etcd": peers.etcd_keys}, ["wrk", "etcd"]),
+    "keys": Scenario(ours.keys, {"etcd": peers.etcd_keys}, ["wrk"], ["etcd"]),
     "queues": Scenario(ours.queues, {}, ["wrk"]),
     "durable": Scenario(ours.durable, {}, ["wrk", ours.MODULE]),
     "services": Scenario(ours.services, {"nginx": peers.nginx_services}, ["wrk", "/usr/sbin/nginx"]),
-    "workflows": Scenario(ours.workflows, {"postgres": peers.postgres_workflows}, ["wrk", "/usr/sbin/nginx", "pgbench"]),
+    "workflows": Scenario(ours.workflows, {"postgres": peers.postgres_workflows}, ["wrk", "/usr/sbin/nginx"], ["pgbench"]),
     "workers": Scenario(ours.workers, {}, ["wrk", "/usr/sbin/nginx"]),
     # These come last, because a disk may stall for seconds after so many writes.
     "records": Scenario(ours.records, {}, ["wrk"]),
@@ -51,6 +52,7 @@ def parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("program", help="the command to measure")
     parser.add_argument("--before", metavar="PROGRAM", help="another build of the command, which is measured like a peer")
+    parser.add_argument("--alone", action="store_true", help="leaves the peers out")
     parser.add_argument("--only", nargs="+", choices=SCENARIOS, default=list(SCENARIOS))
     parser.add_argument("--rounds", type=int, default=ROUNDS)
     parser.add_argument("--seconds", type=int, default=SECONDS, help="how long each load over HTTP lasts; `idle` takes ten times as long")
@@ -61,7 +63,8 @@ def parse_arguments() -> argparse.Namespace:
         if program is not None and not shutil.which(program):
             parser.error(f"{program} is not a program")
     for name in arguments.only:
-        for needed in SCENARIOS[name].needs:
+        scenario = SCENARIOS[name]
+        for needed in [*scenario.needs, *(() if arguments.alone else scenario.peers_need)]:
             if not (shutil.which(needed) or Path(needed).is_file()):
                 parser.error(f"{name} needs {needed}; hint: make bench-peers bench-command")
     return arguments
@@ -72,7 +75,8 @@ def run(name: str, arguments: argparse.Namespace, results: Results) -> None:
     turns: list[tuple[str, Measure]] = [(OURS, functools.partial(scenario.measure, arguments.program))]
     if arguments.before:
         turns.append(("before", functools.partial(scenario.measure, arguments.before)))
-    turns.extend(scenario.peers.items())
+    if not arguments.alone:
+        turns.extend(scenario.peers.items())
     for number in range(1, arguments.rounds + 1):
         for who, measure in turns:
             # No system should wait for the writes of the one before.
@@ -98,7 +102,7 @@ def main() -> None:
         print(results.table())
     conditions = f"servers and load share the machine; median of {arguments.rounds} interleaved rounds, with new servers in each"
     print(conditions)
-    if arguments.only == list(SCENARIOS) and arguments.rounds >= ROUNDS and arguments.seconds == SECONDS:
+    if arguments.only == list(SCENARIOS) and arguments.rounds >= ROUNDS and arguments.seconds == SECONDS and not arguments.alone:
         file = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")) / "bench/command.json"
         results.write(file, conditions)
         print(f"written to {file}")

@@ -35,6 +35,8 @@ def cluster(program: str, *sections: str) -> Iterator[CoreNodes]:
             cores.configure(core, text)
         cores.start(*ids)
         yield cores
+        # An instrumented program writes its profile only when it ends in order.
+        cores.stop(*ids)
 
 
 def three_cores(program: str, sections: str = "") -> contextlib.AbstractContextManager[CoreNodes]:

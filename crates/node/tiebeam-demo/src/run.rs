@@ -98,6 +98,7 @@ pub fn run(args: &Args) -> Result<bool> {
     let took = tiebeam_node::world::now().since(start);
     let exact = table::print(&outcome.report, &expected, &outcome.gaps, &outcome.moves, took, seed);
     if args.exit || std::env::var("DEMO_EXIT").is_ok_and(|v| v == "1") {
+        stop_in_order(&mut cluster)?;
         return Ok(exact);
     }
     print_note(&format!("the dashboard stays at http://{}/ until Ctrl-C", cluster.nodes()[0].http));
@@ -109,6 +110,27 @@ struct Outcome {
     report: Report,
     gaps: Vec<Gap>,
     moves: Vec<Move>,
+}
+
+/// Gives the nodes some time to end by themselves, so that an instrumented program writes its profile. Dropping the
+/// cluster kills the others.
+fn stop_in_order(cluster: &mut LocalCluster) -> Result<()> {
+    const PATIENCE: Duration = Duration::from_secs(10);
+
+    let nodes = 0..cluster.nodes().len();
+    for index in nodes.clone() {
+        cluster.stop(index);
+    }
+
+    let start = tiebeam_node::world::now();
+    loop {
+        cluster.take_ended()?;
+        let now = tiebeam_node::world::now();
+        if nodes.clone().all(|index| cluster.pid(index).is_none()) || now.since(start) > PATIENCE {
+            return Ok(());
+        }
+        pause(now);
+    }
 }
 
 /// Applies the deployment of the inventory as soon as the cores take it.
