@@ -15,6 +15,7 @@ use self::handshake_limiter::{Admission, HandshakeLimiter, HandshakeSlot};
 use crate::handshake::Candidate;
 use crate::hello::{ConnectionEnd, Hello};
 use crate::local_node::{HandshakeConfig, LocalNode};
+use crate::partition_count::OtherPartitions;
 use crate::path::NetworkPath;
 use crate::probe::{PathProbe, PathProbes};
 use crate::refusal::{Reason, Refusal};
@@ -253,7 +254,7 @@ impl Endpoint {
     /// Returns the nodes that were refused in their latest handshake, for another number of partitions of workflows.
     #[doc(hidden)]
     #[must_use]
-    pub fn nodes_with_other_partitions(&self) -> Vec<Identity> {
+    pub fn nodes_with_other_partitions(&self) -> Vec<OtherPartitions> {
         self.local.nodes_with_other_partitions()
     }
 

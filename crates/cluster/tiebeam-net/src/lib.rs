@@ -78,7 +78,7 @@ pub use frames::FRAME_BYTES_MAX;
 pub use handshake::Candidate;
 pub use identity::{Identity, IdentityError, NAME_BYTES_MAX};
 pub use lane::{LANES, Lane, SendError};
-pub use partition_count::PartitionCount;
+pub use partition_count::{OtherPartitions, PartitionCount};
 pub use path::NetworkPath;
 pub use peer::{Declined, Handler, LaneSender, Patience, Peer, RequestError};
 pub use pem::PemError;

@@ -10,6 +10,7 @@ use tiebeam_world::lock;
 use tokio::sync::watch;
 
 use crate::hello::Hello;
+use crate::partition_count::{OtherPartitions, PartitionCount};
 use crate::refusal::{LogLine, Refusal};
 use crate::refusal_log::{RefusalLog, RefusalPeer};
 use crate::version::{Features, ProtocolSupport};
@@ -28,7 +29,7 @@ pub(crate) struct LocalNode {
     first_epoch: AtomicU64,
     refusals: Mutex<RefusalLog>,
     /// The nodes whose latest handshake had another number of partitions. The number of certificates limits them.
-    with_other_partitions: Mutex<BTreeMap<NodeId, Identity>>,
+    with_other_partitions: Mutex<BTreeMap<NodeId, OtherPartitions>>,
 }
 
 /// The credentials and cookies that a node uses in handshakes.
@@ -112,12 +113,13 @@ impl LocalNode {
         if checked.is_ok() {
             others.remove(&peer.node);
         } else {
-            others.insert(peer.node, peer.clone());
+            let count = PartitionCount::of_peer(agreed);
+            others.insert(peer.node, OtherPartitions { peer: peer.clone(), count, refused_at: tiebeam_world::now() });
         }
         checked
     }
 
-    pub(crate) fn nodes_with_other_partitions(&self) -> Vec<Identity> {
+    pub(crate) fn nodes_with_other_partitions(&self) -> Vec<OtherPartitions> {
         lock(&self.with_other_partitions).values().cloned().collect()
     }
 

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use tiebeam_wire::Role;
+use tiebeam_wire::{Instant, Role};
 
 use crate::Identity;
 use crate::refusal::{Reason, Refusal};
@@ -15,6 +15,18 @@ use crate::version::Features;
 pub struct PartitionCount {
     /// How often 16 is doubled.
     doublings: u8,
+}
+
+/// A node that was refused because it has another number of partitions.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct OtherPartitions {
+    /// The refused node.
+    pub peer: Identity,
+    /// The number that it has.
+    pub count: PartitionCount,
+    /// When it last tried to connect, or was dialled.
+    pub refused_at: Instant,
 }
 
 impl PartitionCount {

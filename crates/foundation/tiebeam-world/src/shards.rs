@@ -236,13 +236,24 @@ pub fn may_block<T>(work: impl FnOnce() -> T) -> T {
 /// Returns how long the workers of `runtime` and its shards have been busy, divided by the number of its workers.
 #[must_use]
 pub fn busy_time(runtime: &Handle) -> Duration {
-    let started: Vec<_> = lock(&STARTED).iter().filter_map(Weak::upgrade).collect();
-    let own = started.iter().filter(|shards| shards.main.id() == runtime.id());
-    let threads = own.flat_map(|shards| &shards.shards).filter(|shard| shard.id() != runtime.id());
-    let of_shards: Duration = threads.map(|shard| crate::busy_time(&shard.metrics())).sum();
+    let of_shards: Duration = busy_times(runtime).into_iter().map(|(_, time)| time).sum();
 
     let workers = runtime.metrics();
     crate::busy_time(&workers) + of_shards / workers.num_workers() as u32
+}
+
+/// Returns the name of each shard's thread in `runtime`, and how long it has been busy.
+#[must_use]
+pub fn busy_times(runtime: &Handle) -> Vec<(String, Duration)> {
+    let started: Vec<_> = lock(&STARTED).iter().filter_map(Weak::upgrade).collect();
+
+    let mut times = Vec::new();
+    for shards in started.iter().filter(|shards| shards.main.id() == runtime.id()) {
+        for (index, shard) in shards.shards.iter().enumerate().filter(|(_, shard)| shard.id() != runtime.id()) {
+            times.push((format!("{}-{index}", shards.kind), crate::busy_time(&shard.metrics())));
+        }
+    }
+    times
 }
 
 /// Waits for `task` as if the caller ran it: a panic is passed on, and dropping the future aborts the task.

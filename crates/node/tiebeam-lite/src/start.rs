@@ -32,7 +32,7 @@ pub(crate) struct Args {
     #[arg(long, value_name = "CLUSTER", conflicts_with_all = ["join", "token_file", "temporary"])]
     new: Option<String>,
     /// The new cluster's number of partitions of workflows and durable actors, if 16 are too few. It can't change later.
-    #[arg(long, value_name = "COUNT", requires = "new", value_parser = partition_count)]
+    #[arg(long, value_name = "COUNT", requires = "new", conflicts_with = "join", value_parser = partition_count)]
     workflow_partitions: Option<u32>,
     /// Join the cluster of these cores: ADDRESS or NAME, separated by commas; the default port is 4401. The token is in
     /// TIEBEAM_TOKEN or in --token-file, and decides whether this node is a core or an edge.
@@ -124,14 +124,16 @@ fn set_up(args: &Args, dir: &NodeDirectory) -> Result<()> {
 /// Refuses options that would have no effect, because the node was set up with other values.
 fn check_agreement(args: &Args, config: &Config, dir: &NodeDirectory) -> Result<()> {
     let Config { node, listen, cluster, .. } = config;
+    ensure!(
+        args.workflow_partitions.is_none_or(|count| count == cluster.workflow_partitions),
+        "this host is {} already, and its cluster.workflow_partitions of {} can't change; hint: omit the option",
+        node.name,
+        cluster.workflow_partitions
+    );
+
     let advertise = args.advertise.as_ref().map(|typed| HostPort::parse(typed, Some(listen.quic.port())));
     let differences = [
         ("new", "cluster.name", args.new.as_ref().is_some_and(|name| *name != cluster.name)),
-        (
-            "workflow-partitions",
-            "cluster.workflow_partitions",
-            args.workflow_partitions.is_some_and(|count| count != cluster.workflow_partitions),
-        ),
         ("temporary", "node.temporary", args.temporary && !node.is_temporary()),
         ("zone", "node.zone", args.zone.as_ref().is_some_and(|zone| *zone != node.zone)),
         ("advertise", "listen.advertise", advertise.transpose()?.is_some_and(|at| at.to_string() != listen.advertise)),

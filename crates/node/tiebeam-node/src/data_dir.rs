@@ -223,12 +223,12 @@ impl Claim {
     }
 
     /// Makes older programs refuse the directory. Call it before further logs are created.
-    pub(crate) fn allow_several_logs(&mut self) -> Result<(), DataDirError> {
+    pub(crate) fn allow_several_logs(&mut self, has_replicas: impl FnOnce() -> bool) -> Result<(), DataDirError> {
         if self.owner.has_several_logs.is_some() {
             return Ok(());
         }
         // Until the cluster's version is raised, the previous program must be able to take over.
-        if self.dir.join("wal").exists() && self.owner.cluster_version < Some(ClusterVersion::V5) {
+        if self.owner.cluster_version < Some(ClusterVersion::V5) && has_replicas() {
             return Err(DataDirError::UpgradeUnfinished { dir: self.dir.clone() });
         }
 
@@ -664,12 +664,11 @@ mod tests {
         let is_marked = || fs::read_to_string(dir.path().join(OWNER_FILE)).unwrap().contains("has_several_logs");
 
         start().version_file().store(ClusterVersion::V4).unwrap();
-        fs::create_dir(dir.path().join("wal")).unwrap();
-        assert!(matches!(start().allow_several_logs(), Err(DataDirError::UpgradeUnfinished { .. })));
+        assert!(matches!(start().allow_several_logs(|| true), Err(DataDirError::UpgradeUnfinished { .. })));
         assert!(!is_marked());
 
         start().version_file().store(ClusterVersion::V5).unwrap();
-        start().allow_several_logs().unwrap();
+        start().allow_several_logs(|| true).unwrap();
         drop(start());
         assert!(is_marked());
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::{fs, io};
 
 use tiebeam_log::VerifyDepth;
-use tiebeam_storage::disk::Disk;
+use tiebeam_storage::disk::{Disk, RealDisk};
 use tiebeam_storage::{OpenError, SnapshotStore, Wal};
 use tiebeam_wire::GroupId;
 
@@ -43,12 +43,9 @@ impl Opened {
 /// Opens the files in the node's data directory, and verifies what the replicas will read. Blocks.
 pub(crate) fn open(node_config: &Config, disk: &Arc<dyn Disk>) -> Result<Opened, StartError> {
     let dir = &node_config.node.dir;
-    let mut config = tiebeam_storage::Config::new(dir);
-    let memory_bytes = tiebeam_resources::process::memory_bytes_max().unwrap_or(u64::MAX);
-    config.cache_bytes_max = process::log_cache_bytes(memory_bytes);
-    config.segment_bytes_max = LOG_SEGMENT_BYTES;
+    let logs = usize::from(node_config.storage.logs);
 
-    let (wal, recovered) = match Wal::open_with_logs(config, node_config.storage.logs.into(), Arc::clone(disk)) {
+    let (wal, recovered) = match Wal::open_with_logs(log_config(dir), logs, Arc::clone(disk)) {
         Err(damage @ (OpenError::Corrupt { .. } | OpenError::MissingSegment { .. })) => {
             return Ok(Opened::Damaged(damage.into()));
         }
@@ -68,8 +65,35 @@ pub(crate) fn open(node_config: &Config, disk: &Arc<dyn Disk>) -> Result<Opened,
         tracing::debug!(%error, "next start verifies all files again");
     }
 
-    tracing::info!(?recovered, "storage open");
+    let replicas_by_log = wal.groups_by_log();
+    tracing::info!(?recovered, ?replicas_by_log, "storage open");
+    let used = replicas_by_log.iter().filter(|replicas| **replicas > 0).count();
+    if used != 0 && used != logs {
+        tracing::info!(logs, used, "storage.logs applies to new replicas; the existing ones stay in their logs");
+    }
     Ok(Opened::Intact(LogFiles { wal, snapshots }))
+}
+
+/// Returns whether the log in `dir` has replicas, or may have some that can't be read. Blocks.
+pub(crate) fn has_replicas(dir: &Path) -> bool {
+    if !dir.join("wal").exists() {
+        return false;
+    }
+    match Wal::open(log_config(dir), Arc::new(RealDisk)) {
+        Ok((wal, _)) => !wal.groups().is_empty(),
+        Err(error) => {
+            tracing::debug!(%error, "log can't be opened, so it counts as one with replicas");
+            true
+        }
+    }
+}
+
+fn log_config(dir: &Path) -> tiebeam_storage::Config {
+    let mut config = tiebeam_storage::Config::new(dir);
+    let memory_bytes = tiebeam_resources::process::memory_bytes_max().unwrap_or(u64::MAX);
+    config.cache_bytes_max = process::log_cache_bytes(memory_bytes);
+    config.segment_bytes_max = LOG_SEGMENT_BYTES;
+    config
 }
 
 /// Makes the next start read every byte of the state files. They may be too large to be read at each start.

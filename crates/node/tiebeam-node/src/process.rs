@@ -35,6 +35,15 @@ pub(crate) fn measure(resources: &ResourceMonitor, scrape: &mut Scrape) {
         open_files_max(),
     );
 
+    let runtime = tiebeam_world::shards::main_runtime();
+    let help = "Worker threads of the node. It has as many shards of each kind.";
+    scrape.gauge("tiebeam_node_worker_threads", help, runtime.metrics().num_workers());
+    let shards = tiebeam_world::shards::busy_times(&runtime).into_iter();
+    let rows = shards.map(|(thread, time)| ([thread], time.as_secs_f64()));
+    let help =
+        "Time in which each thread for Raft and the network (`shard-N`) or for the ingress (`proxy-N`) was busy.";
+    scrape.counters("tiebeam_node_shard_busy_seconds_total", help, ["thread"], rows);
+
     let help = "Log lines dropped because standard error was blocked.";
     scrape.counter("tiebeam_node_dropped_log_lines_total", help, telemetry::dropped_lines());
     let help = "Spans of traces dropped because the collector didn't take them in time.";

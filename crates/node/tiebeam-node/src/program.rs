@@ -30,6 +30,9 @@ const ORPHAN_STOP_TIMEOUT: Duration = Duration::from_secs(30);
 /// How often the program checks whether a clone has displaced its node.
 const DISPLACEMENT_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
+/// The most worker threads that a node accepts.
+const WORKERS_LIMIT: usize = 4_096;
+
 /// The first arguments with which a [`LocalCluster`](crate::local::LocalCluster) starts a node.
 const AS_CHILD: [&str; 3] = ["node", "run", "--exit-with-stdin"];
 
@@ -80,6 +83,9 @@ pub enum ProgramError {
     /// The command line isn't valid.
     #[error("{0}; hint: see --help")]
     Arguments(String),
+    /// The variable that sets the number of worker threads has this invalid value.
+    #[error("TOKIO_WORKER_THREADS is {0:?}; expected a number from 1 to 4096")]
+    WorkerThreads(String),
     /// The files of a single node can't be made.
     #[error(transparent)]
     Local(#[from] LocalError),
@@ -234,6 +240,14 @@ impl Signals {
 }
 
 fn build_runtime() -> Result<tokio::runtime::Runtime, ProgramError> {
+    // tokio reads this variable, and panics at a bad value.
+    if let Some(value) = std::env::var_os("TOKIO_WORKER_THREADS") {
+        let value = value.to_string_lossy().into_owned();
+        if !value.parse().is_ok_and(|count| (1..=WORKERS_LIMIT).contains(&count)) {
+            return Err(ProgramError::WorkerThreads(value));
+        }
+    }
+
     tokio::runtime::Builder::new_multi_thread().enable_all().build().map_err(ProgramError::Runtime)
 }
 

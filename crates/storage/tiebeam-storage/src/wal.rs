@@ -178,6 +178,12 @@ impl Wal {
         groups
     }
 
+    /// Returns for each log how many groups have data in it.
+    #[must_use]
+    pub fn groups_by_log(&self) -> Vec<usize> {
+        self.logs.iter().map(|log| log.groups().values().filter(|group| group.lock().exists).count()).collect()
+    }
+
     /// Lets a full queue accept writes instead of blocking their threads, which a hung disk would do for ever. Callers
     /// must then wait for [`GroupLog::poll_room`] or for their earlier writes.
     pub fn never_block_callers(&self) {
@@ -225,6 +231,14 @@ impl Wal {
     /// Writes the metrics of the log.
     pub fn measure(&self, scrape: &mut Scrape) {
         self.logs[0].writer_metrics.measure(scrape);
+
+        let labels = || (0..self.logs.len()).map(|number| [number.to_string()]);
+        let help = "Replicas that write to each of the node's logs.";
+        scrape.gauges("tiebeam_storage_log_replicas", help, ["log"], labels().zip(self.groups_by_log()));
+
+        let busy_seconds = self.logs.iter().map(|log| log.busy_nanos.load(Ordering::Relaxed) as f64 / 1e9);
+        let help = "Time in which the thread of each log has written or synced.";
+        scrape.counters("tiebeam_storage_log_busy_seconds_total", help, ["log"], labels().zip(busy_seconds));
 
         let took = self.opening.end.since(self.opening.start).as_secs_f64();
         scrape.gauge("tiebeam_storage_recovery_seconds", "How long the start took to read and verify the log.", took);

@@ -47,6 +47,19 @@ fn nodes_start_from_the_written_directories_and_more_can_be_added() {
     core.until("node up");
 }
 
+#[test]
+fn later_runs_keep_the_number_of_partitions() {
+    let dir = tempfile::tempdir().unwrap();
+    assert!(init(dir.path(), &["--cores", "1=core-1", "--workflow-partitions", "64"]).0);
+
+    let (done, text) = init(dir.path(), &["--cores", "1=core-1", "--edges", "2=edge-2", "--workflow-partitions", "32"]);
+    assert!(!done && text.contains("written with 64 partitions of workflows, not 32"), "{text}");
+
+    assert!(init(dir.path(), &["--cores", "1=core-1", "--edges", "2=edge-2"]).0);
+    let config = std::fs::read_to_string(dir.path().join("nodes/edge-2/node.toml")).unwrap();
+    assert!(config.contains("workflow_partitions = 64"), "{config}");
+}
+
 /// Fails if a founder whose volume was lost got a second permit, as docker-compose runs the command at each start.
 #[test]
 fn only_the_first_run_permits_the_founders_to_found() {

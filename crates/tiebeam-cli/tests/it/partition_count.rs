@@ -59,6 +59,52 @@ fn backup_is_restored_only_with_its_number_of_partitions() {
 }
 
 #[test]
+fn node_with_another_number_is_a_problem_on_both_sides() {
+    let repository = tempfile::tempdir().unwrap();
+    let core = Core::start(32, repository.path());
+    let edge = core.site.node(2, Role::Edge);
+    let _edge = core.site.start(&edge.text());
+
+    core.file.until_printed(&["qa"], "cluster.workflow_partitions is 16 there, and 32 on");
+    edge.until_printed(&["qa"], "cluster.workflow_partitions is 32 there, and 16 on");
+}
+
+#[test]
+fn metrics_show_how_the_replicas_are_spread_over_the_logs() {
+    let repository = tempfile::tempdir().unwrap();
+    let core = Core::start(32, repository.path());
+
+    // The group of the keys and the 32 partitions.
+    core.file.until_printed(&["metrics", "tiebeam_storage_log_replicas", "--label", "log=2"], "11");
+    let metrics = tiebeam_testkit::scrape_metrics(core.file.http);
+    assert!(metrics.contains("tiebeam_storage_log_replicas{log=\"2\"} 11"), "{metrics}");
+    assert!(metrics.contains("tiebeam_node_shard_busy_seconds_total{thread=\"shard-0\"}"), "{metrics}");
+}
+
+#[test]
+fn core_that_was_never_in_a_cluster_may_get_several_logs() {
+    let site = Site::new();
+    let [first, ..] = site.cores::<3>(3);
+    site.start(&first.text()).until("node started");
+
+    let node = site.start(&format!("{}\n[storage]\nlogs = 3\n", first.text()));
+    node.until("replicas_by_log=[0, 0, 0]");
+}
+
+#[test]
+fn bad_number_of_worker_threads_is_refused() {
+    let site = Site::new();
+    let config = site.write(&site.node(1, Role::Core).text());
+
+    for value in ["0", "x", "4097"] {
+        let mut command = std::process::Command::new(crate::EXE);
+        command.args(["node", "run", "--exit-with-stdin", "--config"]).arg(&config).env("TOKIO_WORKER_THREADS", value);
+        let error = String::from_utf8(command.output().unwrap().stderr).unwrap();
+        assert!(error.contains("expected a number from 1 to 4096"), "{error}");
+    }
+}
+
+#[test]
 fn program_outside_the_cluster_learns_the_number_or_is_refused() {
     let repository = tempfile::tempdir().unwrap();
     let core = Core::start(32, repository.path());

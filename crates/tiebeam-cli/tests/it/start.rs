@@ -288,5 +288,8 @@ fn number_of_partitions_reaches_a_joining_node_and_can_not_change() {
 
     drop(first_node);
     let (status, error) = first.refusal(&["--new", "skies", "--workflow-partitions", "64"], "");
-    assert!(status == 1 && error.contains("cluster.workflow_partitions"), "{error}");
+    assert!(status == 1 && error.contains("cluster.workflow_partitions of 32 can't change"), "{error}");
+
+    let (status, error) = Host::new().refusal(&["--join", "127.0.0.1", "--workflow-partitions", "64"], &token);
+    assert!(status == 2 && error.contains("--workflow-partitions"), "{error}");
 }

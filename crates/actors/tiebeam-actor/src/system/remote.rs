@@ -5,8 +5,8 @@
 //! that waits in `pending_calls.rs`. `addr/remote.rs` is the sending side of casts and calls.
 
 use std::future::Future;
-use std::sync::atomic::Ordering;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;

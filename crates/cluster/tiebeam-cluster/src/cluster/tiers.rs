@@ -1,6 +1,6 @@
 //! The subsystems that the programs of other nodes have.
 
-use tiebeam_net::{Identity, Tier};
+use tiebeam_net::{OtherPartitions, Tier};
 use tiebeam_wire::{NodeId, Role};
 
 use super::Cluster;
@@ -31,6 +31,6 @@ pub fn workflow_partitions(cluster: &Cluster) -> u32 {
 
 /// Returns the nodes that can't connect because they have another number of partitions.
 #[must_use]
-pub fn nodes_with_other_partitions(cluster: &Cluster) -> Vec<Identity> {
+pub fn nodes_with_other_partitions(cluster: &Cluster) -> Vec<OtherPartitions> {
     cluster.node.endpoint.nodes_with_other_partitions()
 }

@@ -12,7 +12,7 @@ use comfy_table::Table;
 use tiebeam_cluster::NODE_PORT;
 use tiebeam_net::ca::Authority;
 use tiebeam_net::input::{self, HostPort};
-use tiebeam_net::{Identity, NAME_BYTES_MAX};
+use tiebeam_net::{Identity, NAME_BYTES_MAX, PartitionCount};
 use tiebeam_wire::{NodeId, Role};
 use toml::Value;
 
@@ -22,6 +22,9 @@ use crate::output::table;
 const ADMINISTRATOR: &str = "admin";
 
 const COOKIE_FILE: &str = "cookie";
+
+/// The file beside the cookie that has the number of partitions of workflows, unless that is the default.
+const PARTITIONS_FILE: &str = "workflow-partitions";
 
 /// The empty file, beside `node.pem`, that keeps a core from founding a cluster by itself.
 const MARK_FILE: &str = "node.no-founding";
@@ -147,6 +150,7 @@ struct NewCluster<'a> {
     args: &'a Args,
     authority: Authority,
     cookie: String,
+    workflow_partitions: PartitionCount,
     /// Whether this run has made the cookie. A later run gives no permit, since the cluster may exist by then.
     is_first_run: bool,
 }
@@ -165,7 +169,9 @@ impl<'a> NewCluster<'a> {
             args.name
         );
         let is_first_run = !ca.join(COOKIE_FILE).exists();
-        let cluster = Self { args, authority, cookie: cookie(ca)?, is_first_run };
+        let workflow_partitions = if is_first_run { record_partitions(args) } else { recall_partitions(args) }?;
+
+        let cluster = Self { args, authority, cookie: cookie(ca)?, workflow_partitions, is_first_run };
         if !ca.join(format!("{ADMINISTRATOR}.key")).exists() {
             let identity = cluster.identity(0, ADMINISTRATOR, Role::Admin);
             cluster.authority.issue(identity)?.write(ca)?;
@@ -209,8 +215,9 @@ impl<'a> NewCluster<'a> {
         let has_ipv6 = self.args.cores.iter().any(|node| node.at.to_string().starts_with('['));
         let any = if has_ipv6 { "[::]" } else { "0.0.0.0" };
         let cores = self.args.cores.iter().map(|node| format!("{} = \"{}\"", node.id, node.at));
-        let partitions = self.args.workflow_partitions.as_ref().map(|count| format!("workflow_partitions = {count}\n"));
-        let partitions = partitions.unwrap_or_default();
+        let count = self.workflow_partitions;
+        let partitions =
+            if count == PartitionCount::DEFAULT { String::new() } else { format!("workflow_partitions = {count}\n") };
 
         format!(
             "# Written by tiebeam cluster init; configs/core.toml explains every key.\n\
@@ -227,6 +234,38 @@ impl<'a> NewCluster<'a> {
             cores.collect::<Vec<_>>().join(", "),
         )
     }
+}
+
+/// Returns the number of partitions for a new cluster, and keeps it for the nodes that later runs write.
+fn record_partitions(args: &Args) -> Result<PartitionCount> {
+    let Some(chosen) = &args.workflow_partitions else { return recall_partitions(args) };
+    write(&args.ca.join(PARTITIONS_FILE), chosen, 0o644, None)?;
+    parse_partitions(chosen)
+}
+
+/// Returns the number of partitions that the first run has chosen, and refuses another one.
+fn recall_partitions(args: &Args) -> Result<PartitionCount> {
+    let path = args.ca.join(PARTITIONS_FILE);
+    let mut recorded = PartitionCount::DEFAULT;
+    if path.exists() {
+        let unreadable = || format!("file {} can't be read", path.display());
+        let text = input::read_file(&path).with_context(unreadable)?;
+        recorded = parse_partitions(input::value(&text)).with_context(unreadable)?;
+    }
+
+    if let Some(chosen) = &args.workflow_partitions {
+        ensure!(
+            parse_partitions(chosen)? == recorded,
+            "the earlier nodes of this cluster were written with {recorded} partitions of workflows, not {chosen}; \
+             hint: omit the option, or write the cluster's real number to {}",
+            path.display()
+        );
+    }
+    Ok(recorded)
+}
+
+fn parse_partitions(text: &str) -> Result<PartitionCount> {
+    text.parse().ok().and_then(PartitionCount::new).context("expected 16, 32, 64, 128 or 256")
 }
 
 /// Returns the cluster's cookie. Creates it the first time, from the system's entropy.

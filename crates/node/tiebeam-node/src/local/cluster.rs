@@ -94,7 +94,13 @@ impl LocalCluster {
         let log = self.log(index);
         let log = File::options().create(true).append(true).open(&log).map_err(file_error(&log))?;
 
-        let child = Command::new(&self.programs[index])
+        let mut command = Command::new(&self.programs[index]);
+        if node.role == tiebeam_wire::Role::Edge {
+            // The variables are for all nodes, and an edge refuses this one.
+            command.env_remove("TIEBEAM_STORAGE_LOGS");
+        }
+
+        let child = command
             .args(["node", "run", "--exit-with-stdin", "--config"])
             .arg(&node.config)
             // Microsoft's builds of ONNX Runtime otherwise report their start.

@@ -260,7 +260,7 @@ fn claim_data_dir(config: &Config) -> Result<Claim, DataDirError> {
         tier_file::adopt(&config.node.dir, TIER)?;
     }
     if config.storage.logs > 1 {
-        claim.allow_several_logs()?;
+        claim.allow_several_logs(|| log_files::has_replicas(&config.node.dir))?;
     }
     Ok(claim)
 }

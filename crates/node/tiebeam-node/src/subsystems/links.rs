@@ -10,6 +10,7 @@ use tiebeam_api::links::{LinkMatrix, LinkStatus, LinkView};
 use tiebeam_api::operations::ListLinks;
 use tiebeam_api::problems::{Area, ClusterProblem, ProblemType};
 use tiebeam_cluster::{Cluster, Link, LinkState};
+use tiebeam_net::OtherPartitions;
 use tiebeam_subsystem::{Check, Subsystem, Tree};
 use tiebeam_wire::{Instant, NodeId};
 use tiebeam_world::{lock, now};
@@ -27,6 +28,11 @@ const LOSSY: ProblemType = ProblemType::warning("link_lossy", "link", Area::Node
 const SLOW: ProblemType = ProblemType::warning("link_slow", "link", Area::Nodes);
 /// A second process with the id of a running node was refused in the last 15 s.
 const CLONED: ProblemType = ProblemType::critical("node_cloned", "node", Area::Nodes);
+/// A node with another `cluster.workflow_partitions` was refused in the last 90 s.
+const PARTITIONS_DIFFER: ProblemType = ProblemType::critical("partitions_differ", "node", Area::Nodes);
+
+/// How long a refused node is a problem. One that still runs tries again within a minute.
+const REFUSAL_KEPT_FOR: Duration = Duration::from_secs(90);
 
 const REMEDY: &str = "let UDP pass between them in both directions; tiebeam cluster links shows all links";
 
@@ -66,9 +72,10 @@ impl Subsystem for Links {
                 let what = format!("a second process at {} claims to be {name}, and is refused", refused.address);
                 problems.push(CLONED.of(name, what, "stop that process, or it takes over when the original stops"));
             }
+            problems.extend(other_partitions(&cluster, &names.get(cluster.node())));
             ready(Ok(problems))
         };
-        vec![Check::of_node("links", &[RELAYED, BROKEN, MTU_TOO_SMALL, LOSSY, SLOW, CLONED], check)]
+        vec![Check::of_node("links", &[RELAYED, BROKEN, MTU_TOO_SMALL, LOSSY, SLOW, CLONED, PARTITIONS_DIFFER], check)]
     }
 
     fn operations(&self) -> Operations {
@@ -125,6 +132,23 @@ pub(crate) fn broken_link(one: &str, other: &str) -> ClusterProblem {
     let first = one.min(other);
     let second = one.max(other);
     BROKEN.of(format!("{first}/{second}"), format!("{first} and {second} are up, but can't reach each other"), REMEDY)
+}
+
+/// Describes the nodes that this one, which is called `name`, has lately refused for their number of partitions.
+fn other_partitions(cluster: &Cluster, name: &str) -> Vec<ClusterProblem> {
+    let own = tiebeam_cluster::workflow_partitions(cluster);
+    let remedy = "give all nodes the number with which the cluster was founded, and restart those that change";
+
+    let mut refused = tiebeam_cluster::nodes_with_other_partitions(cluster);
+    refused.retain(|other| now().since(other.refused_at) < REFUSAL_KEPT_FOR);
+
+    let mut problems = Vec::new();
+    for OtherPartitions { peer, count, .. } in refused {
+        let peer = peer.name;
+        let what = format!("{peer} can't connect: cluster.workflow_partitions is {count} there, and {own} on {name}");
+        problems.push(PARTITIONS_DIFFER.of(peer, what, remedy));
+    }
+    problems
 }
 
 fn slow_link(from: &str, to: &str) -> ClusterProblem {

@@ -134,6 +134,7 @@ impl Directory {
             cached_by_all: self.cached_bytes[..count].to_vec(),
             current_segment: AtomicU64::new(log.current.seq),
             writer_metrics: Arc::clone(&self.metrics),
+            busy_nanos: AtomicU64::new(0),
             blocked: Mutex::default(),
             has_shortage: AtomicBool::new(false),
             stalled_ticks: Default::default(),

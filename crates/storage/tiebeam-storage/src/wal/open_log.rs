@@ -31,6 +31,8 @@ pub(crate) struct OpenLog {
     /// The number of the segment that is being written.
     pub(super) current_segment: AtomicU64,
     pub(super) writer_metrics: Arc<WriterMetrics>,
+    /// How long this log's writer has written and synced.
+    pub(super) busy_nanos: AtomicU64,
     /// The writers that wait for disk space, file handles or memory.
     pub(super) blocked: Mutex<BTreeMap<WriterId, Blocked>>,
     /// Whether `blocked` has any. Each command asks, and shouldn't take a lock for that.

@@ -294,6 +294,7 @@ impl Writer {
             return Ok(());
         }
 
+        let began = tiebeam_world::now();
         let path = self.shared.files.path(self.current.seq);
         self.current.preallocate(length, self.shared.config.segment_bytes_max);
         self.retry_on_shortage(|| self.current.write(&batch).map_err(|e| WriteError::new("write", &path, e)))?;
@@ -304,7 +305,9 @@ impl Writer {
         }
         self.shared.note_progress(WriterId::SEGMENTS);
 
-        self.shared.writer_metrics.syncs.record(tiebeam_world::now().since(before).as_secs_f64());
+        let ended = tiebeam_world::now();
+        self.shared.busy_nanos.fetch_add(ended.nanos.saturating_sub(began.nanos), Ordering::Relaxed);
+        self.shared.writer_metrics.syncs.record(ended.since(before).as_secs_f64());
         self.shared.writer_metrics.bytes.fetch_add(length, Ordering::Relaxed);
         self.current.len += length;
         self.next_batch += 1;

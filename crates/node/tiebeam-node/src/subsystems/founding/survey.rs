@@ -48,7 +48,8 @@ pub(super) async fn ask_all(cluster: &Cluster, groups: &Groups) -> Vec<Answer> {
     });
     let mut answers = join_all(answers).await;
 
-    for Identity { node, name, .. } in tiebeam_cluster::nodes_with_other_partitions(cluster) {
+    for other in tiebeam_cluster::nodes_with_other_partitions(cluster) {
+        let Identity { node, name, .. } = other.peer;
         answers.push(Answer { node, name, knowledge: Knowledge::OtherPartitions });
     }
     answers
