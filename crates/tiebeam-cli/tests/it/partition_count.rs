@@ -62,7 +62,8 @@ fn backup_is_restored_only_with_its_number_of_partitions() {
 fn node_with_another_number_is_a_problem_on_both_sides() {
     let repository = tempfile::tempdir().unwrap();
     let core = Core::start(32, repository.path());
-    let edge = core.site.node(2, Role::Edge);
+    let mut edge = core.site.node(2, Role::Edge);
+    edge.cores.clone_from(&core.file.cores);
     let _edge = core.site.start(&edge.text());
 
     core.file.until_printed(&["qa"], "cluster.workflow_partitions is 16 there, and 32 on");
