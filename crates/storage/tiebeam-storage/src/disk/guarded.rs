@@ -92,13 +92,9 @@ impl GuardedDisk {
         }
     }
 
-    /// Fails as a full disk does, so that callers try again and don't stop for good: the file may come back.
     fn check_intact(&self) -> io::Result<()> {
         match &lock(&self.state).lost {
-            Some(path) => {
-                let reason = format!("{} was deleted or replaced", path.display());
-                Err(io::Error::new(io::ErrorKind::StorageFull, reason))
-            }
+            Some(path) => Err(lost_error(path)),
             None => Ok(()),
         }
     }
@@ -107,7 +103,28 @@ impl GuardedDisk {
 impl Disk for GuardedDisk {
     fn create_dir(&self, path: &Path) -> io::Result<()> {
         self.check_intact()?;
-        RealDisk.create_dir(path)
+
+        // Files may have been lost since the last check. One level at a time, their directory is never made anew.
+        let mut missing: Vec<&Path> =
+            path.ancestors().take_while(|dir| !dir.as_os_str().is_empty() && !dir.exists()).collect();
+        while let Some(dir) = missing.pop() {
+            if lock(&self.state).pinned.keys().any(|pinned| pinned.starts_with(dir)) {
+                return Err(lost_error(dir));
+            }
+            match fs::create_dir(dir) {
+                Err(error) if error.kind() != io::ErrorKind::AlreadyExists => return Err(error),
+                _ => {}
+            }
+        }
+        if !fs::metadata(path)?.is_dir() {
+            return Err(io::ErrorKind::AlreadyExists.into());
+        }
+
+        // The name of a directory is stored in its parent.
+        match path.parent().filter(|parent| !parent.as_os_str().is_empty()) {
+            Some(parent) => RealDisk.sync_dir(parent),
+            None => Ok(()),
+        }
     }
 
     fn create(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
@@ -183,6 +200,11 @@ impl Disk for GuardedDisk {
         state.lost.clone_from(&lost);
         lost
     }
+}
+
+/// Returns the error of a full disk, so that callers try again and don't stop for good: the file may come back.
+fn lost_error(path: &Path) -> io::Error {
+    io::Error::new(io::ErrorKind::StorageFull, format!("{} was deleted or replaced", path.display()))
 }
 
 /// Returns whether `path` is still a name of `file`. Another error than a missing name proves nothing.

@@ -49,6 +49,23 @@ fn each_part_is_missed_until_it_is_back() {
 }
 
 #[test]
+fn lost_directory_is_not_made_anew_before_its_loss_is_noticed() {
+    let root = tempfile::tempdir().unwrap();
+    let dir = root.path().join("node");
+    let away = root.path().join("away");
+    let (_wal, disk) = open(&dir);
+
+    fs::rename(&dir, &away).unwrap();
+    let error = disk.create_dir(&dir.join("states/7")).unwrap_err();
+    assert_eq!(error.kind(), std::io::ErrorKind::StorageFull, "{error}");
+    assert!(!dir.exists());
+
+    fs::rename(&away, &dir).unwrap();
+    disk.create_dir(&dir.join("states/7")).unwrap();
+    assert!(dir.join("states/7").is_dir());
+}
+
+#[test]
 fn copy_of_the_current_segment_is_not_that_segment() {
     let dir = tempfile::tempdir().unwrap();
     let (_wal, disk) = open(dir.path());
