@@ -58,7 +58,7 @@ if [ -z "$missing" ]; then
 else
     say "$missing"
     [ "${CI:-}" != true ] || exit 1
-    say "building without a profile, which makes the programs slower"
+    say "building without a profile"
     guidance=
 fi
 

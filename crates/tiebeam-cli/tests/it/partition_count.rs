@@ -5,7 +5,7 @@ use std::path::Path;
 use tiebeam_api::BackupJobView;
 use tiebeam_node::wire::Role;
 use tiebeam_node::{Client, Cookie, Credentials};
-use tiebeam_testkit::{COOKIE, NodeFile, Process, Site};
+use tiebeam_testkit::{COOKIE, NodeFile, Process, Site, poll_until, scrape_metrics};
 
 const WAITS: &str = "StartAt: A\nStates:\n  A: {Type: Task, Resource: 'signal:go', TimeoutSeconds: 3600, End: true}\n";
 
@@ -75,10 +75,14 @@ fn metrics_show_how_the_replicas_are_spread_over_the_logs() {
     let repository = tempfile::tempdir().unwrap();
     let core = Core::start(32, repository.path());
 
-    // The group of the keys and the 32 partitions.
-    core.file.until_printed(&["metrics", "tiebeam_storage_log_replicas", "--label", "log=2"], "11");
-    let metrics = tiebeam_testkit::scrape_metrics(core.file.http);
-    assert!(metrics.contains("tiebeam_storage_log_replicas{log=\"2\"} 11"), "{metrics}");
+    // Each log gets a third of the 32 partitions, and some of the cluster's own groups.
+    let replicas_in = |metrics: &str, log: u32| -> u32 {
+        let series = format!("tiebeam_storage_log_replicas{{log=\"{log}\"}} ");
+        metrics.lines().find_map(|line| line.strip_prefix(&series)?.parse().ok()).unwrap_or(0)
+    };
+    let is_spread = |metrics: &String| (0..3).all(|log| (10..=14).contains(&replicas_in(metrics, log)));
+    let metrics = poll_until(|| scrape_metrics(core.file.http), is_spread);
+
     assert!(metrics.contains("tiebeam_node_shard_busy_seconds_total{thread=\"shard-0\"}"), "{metrics}");
 }
 
@@ -86,9 +90,9 @@ fn metrics_show_how_the_replicas_are_spread_over_the_logs() {
 fn core_that_was_never_in_a_cluster_may_get_several_logs() {
     let site = Site::new();
     let [first, ..] = site.cores::<3>(3);
-    site.start(&first.text()).until("node started");
+    Process::start(&site.write(&first.text())).until("group is not founded yet");
 
-    let node = site.start(&format!("{}\n[storage]\nlogs = 3\n", first.text()));
+    let node = Process::start(&site.write(&format!("{}\n[storage]\nlogs = 3\n", first.text())));
     node.until("replicas_by_log=[0, 0, 0]");
 }
 
