@@ -444,7 +444,7 @@ impl Cluster {
     #[must_use]
     #[doc(hidden)]
     pub fn is_up(&self, node: NodeId) -> bool {
-        node == self.node() || self.node.view().live.contains_key(&node)
+        node == self.node() || self.node.up.read().contains(&node)
     }
 
     /// Returns whether this incarnation of `node` has announced its shutdown when it closed its connection.
@@ -772,6 +772,7 @@ impl Node {
             frame_handlers: ReadMostly::default(),
             confinement: Confinement::default(),
             sessions: ReadMostly::default(),
+            up: ReadMostly::default(),
             view: Mutex::new(MembershipView::new(dialler)),
             version: watch::Sender::new(MembershipVersion::default()),
             pair_locks: Mutex::default(),

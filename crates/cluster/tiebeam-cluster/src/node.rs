@@ -114,6 +114,8 @@ pub(crate) struct Node {
     /// a session after its removal.
     pub(crate) sessions: ReadMostly<BTreeMap<NodeId, Arc<Session>>>,
     pub(crate) view: Mutex<MembershipView>,
+    /// The nodes of [`MembershipView::live`], for which each publish asks. Changed only while `view` is held.
+    pub(crate) up: ReadMostly<BTreeSet<NodeId>>,
     /// Changes whenever subscribers must read `view` again.
     pub(crate) version: watch::Sender<MembershipVersion>,
     /// One lock for each peer. Held while its connection is chosen or ended, so that the two never overlap.
@@ -279,8 +281,18 @@ impl Node {
             self.view().changed_at = tiebeam_world::now();
         }
 
-        self.view().update_live(node, member);
+        self.set_live(node, member);
         self.notify_subscribers();
+    }
+
+    fn set_live(&self, node: NodeId, member: Option<Member>) {
+        let mut view = self.view();
+        if member.is_some() {
+            self.up.write().insert(node);
+        } else {
+            self.up.write().remove(&node);
+        }
+        view.update_live(node, member);
     }
 
     pub(crate) fn view(&self) -> MutexGuard<'_, MembershipView> {
