@@ -5,7 +5,7 @@
 #
 # It builds an instrumented program, lets it run the benchmarks and the demo, and builds again with the recorded profile.
 # Both programs must then pass the demo.
-# Without the tools for a profile, it says which are missing and builds without a profile. With CI=true it fails instead.
+# Without the tools for a profile, it says which are missing and builds without a profile. With REQUIRE_PROFILE=1 it fails instead.
 #
 # LLVM_PROFDATA names an llvm-profdata of the compiler's LLVM version. The default is that of `rustup component add llvm-tools`.
 set -euo pipefail
@@ -57,7 +57,7 @@ if [ -z "$missing" ]; then
     guidance=-Cprofile-use=$profile
 else
     say "$missing"
-    [ "${CI:-}" != true ] || exit 1
+    [ "${REQUIRE_PROFILE:-}" != 1 ] || exit 1
     say "building without a profile"
     guidance=
 fi

@@ -68,7 +68,7 @@ jobs:
       # On Debian 12, so that the program needs no newer libraries. The container uses the runner's Docker.
       - name: Build the archive, the package, the wheels and the images
         run: |
-          docker run --rm --env CI --volume "$PWD:/source" --workdir /source --volume /var/run/docker.sock:/var/run/docker.sock \
+          docker run --rm --env REQUIRE_PROFILE=1 --volume "$PWD:/source" --workdir /source --volume /var/run/docker.sock:/var/run/docker.sock \
             --volume /usr/bin/docker:/usr/bin/docker:ro --volume /usr/libexec/docker:/usr/libexec/docker:ro \
             rust:1.100.1-bookworm sh -ec '
               apt-get update -qq

@@ -12,7 +12,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use tiebeam_node::local::{self, EndedNode, LocalCluster, Ports};
-use tiebeam_node::wire::Instant;
+use tiebeam_node::wire::{Instant, Role};
 
 use self::chaos::{Chaos, Interruption, Move, PlannedInterruption};
 use self::expected::Expected;
@@ -98,7 +98,9 @@ pub fn run(args: &Args) -> Result<bool> {
     let took = tiebeam_node::world::now().since(start);
     let exact = table::print(&outcome.report, &expected, &outcome.gaps, &outcome.moves, took, seed);
     if args.exit || std::env::var("DEMO_EXIT").is_ok_and(|v| v == "1") {
-        stop_in_order(&mut cluster)?;
+        // An edge needs the cores to hand its work over.
+        stop_in_order(&mut cluster, Role::Edge)?;
+        stop_in_order(&mut cluster, Role::Core)?;
         return Ok(exact);
     }
     print_note(&format!("the dashboard stays at http://{}/ until Ctrl-C", cluster.nodes()[0].http));
@@ -112,21 +114,26 @@ struct Outcome {
     moves: Vec<Move>,
 }
 
-/// Gives the nodes some time to end by themselves, so that an instrumented program writes its profile. Dropping the
-/// cluster kills the others.
-fn stop_in_order(cluster: &mut LocalCluster) -> Result<()> {
+/// Gives the nodes of a role some time to end by themselves, so that an instrumented program writes its profile.
+/// Dropping the cluster kills those that are left.
+fn stop_in_order(cluster: &mut LocalCluster, role: Role) -> Result<()> {
     const PATIENCE: Duration = Duration::from_secs(10);
 
-    let nodes = 0..cluster.nodes().len();
-    for index in nodes.clone() {
-        cluster.stop(index);
+    let mut running: Vec<usize> = (0..cluster.nodes().len()).collect();
+    running.retain(|index| cluster.nodes()[*index].role == role);
+    for index in &running {
+        cluster.stop(*index);
     }
 
     let start = tiebeam_node::world::now();
     loop {
         cluster.take_ended()?;
+        running.retain(|index| cluster.pid(*index).is_some());
+        let Some(late) = running.first() else { return Ok(()) };
+
         let now = tiebeam_node::world::now();
-        if nodes.clone().all(|index| cluster.pid(index).is_none()) || now.since(start) > PATIENCE {
+        if now.since(start) > PATIENCE {
+            print_note(&format!("{} hasn't stopped within {PATIENCE:?}, so it is killed", cluster.nodes()[*late].name));
             return Ok(());
         }
         pause(now);

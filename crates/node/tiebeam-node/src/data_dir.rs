@@ -228,7 +228,7 @@ impl Claim {
             return Ok(());
         }
         // Until the cluster's version is raised, the previous program must be able to take over.
-        if self.owner.cluster_version < Some(ClusterVersion::V5) && has_replicas() {
+        if self.owner.cluster_version.map_or_else(has_replicas, |version| version < ClusterVersion::V5) {
             return Err(DataDirError::UpgradeUnfinished { dir: self.dir.clone() });
         }
 

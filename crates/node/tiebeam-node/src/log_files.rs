@@ -43,7 +43,7 @@ impl Opened {
 /// Opens the files in the node's data directory, and verifies what the replicas will read. Blocks.
 pub(crate) fn open(node_config: &Config, disk: &Arc<dyn Disk>) -> Result<Opened, StartError> {
     let dir = &node_config.node.dir;
-    let logs = usize::from(node_config.storage.logs);
+    let logs = node_config.storage.logs as usize;
 
     let (wal, recovered) = match Wal::open_with_logs(log_config(dir), logs, Arc::clone(disk)) {
         Err(damage @ (OpenError::Corrupt { .. } | OpenError::MissingSegment { .. })) => {

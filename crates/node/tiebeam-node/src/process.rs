@@ -36,7 +36,7 @@ pub(crate) fn measure(resources: &ResourceMonitor, scrape: &mut Scrape) {
     );
 
     let runtime = tiebeam_world::shards::main_runtime();
-    let help = "Worker threads of the node. It has as many shards of each kind.";
+    let help = "Worker threads of the node. It has as many shards of each kind, up to 64.";
     scrape.gauge("tiebeam_node_worker_threads", help, runtime.metrics().num_workers());
     let shards = tiebeam_world::shards::busy_times(&runtime).into_iter();
     let rows = shards.map(|(thread, time)| ([thread], time.as_secs_f64()));

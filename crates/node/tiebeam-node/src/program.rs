@@ -240,15 +240,16 @@ impl Signals {
 }
 
 fn build_runtime() -> Result<tokio::runtime::Runtime, ProgramError> {
-    // tokio reads this variable, and panics at a bad value.
     if let Some(value) = std::env::var_os("TOKIO_WORKER_THREADS") {
-        let value = value.to_string_lossy().into_owned();
-        if !value.parse().is_ok_and(|count| (1..=WORKERS_LIMIT).contains(&count)) {
-            return Err(ProgramError::WorkerThreads(value));
-        }
+        check_worker_threads(&value.to_string_lossy())?;
     }
-
     tokio::runtime::Builder::new_multi_thread().enable_all().build().map_err(ProgramError::Runtime)
+}
+
+/// Refuses the values of `TOKIO_WORKER_THREADS` at which tokio would panic.
+fn check_worker_threads(value: &str) -> Result<(), ProgramError> {
+    let is_valid = value.parse().is_ok_and(|count| (1..=WORKERS_LIMIT).contains(&count));
+    if is_valid { Ok(()) } else { Err(ProgramError::WorkerThreads(value.to_owned())) }
 }
 
 #[cfg(feature = "durable")]
@@ -360,6 +361,12 @@ mod tests {
         assert!(
             program.arguments == Arguments::Run { config: Some("a.toml".into()) } && program.parent_ended.is_some()
         );
+    }
+
+    #[test]
+    fn number_of_worker_threads_is_from_1_to_4096() {
+        let accepted = ["1", "4096", "0", "4097", "x", ""].map(|value| check_worker_threads(value).is_ok());
+        assert_eq!(accepted, [true, true, false, false, false, false]);
     }
 
     #[test]

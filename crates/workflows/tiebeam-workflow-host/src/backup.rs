@@ -62,6 +62,9 @@ impl WorkflowBackup {
             to.count("workflows", contents.instances);
             to.count("definitions", contents.definitions);
         }
+
+        // A cluster into which the backup is restored must have been founded with this number.
+        to.count("workflow_partitions", self.0.partition_count().into());
         Ok(())
     }
 

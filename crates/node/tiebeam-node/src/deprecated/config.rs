@@ -154,7 +154,7 @@ impl Config {
         let converted = Self::from(config.clone());
         let kept = converted.current();
         let keys = [
-            ("storage.logs", config.storage.logs.into(), kept.storage.logs.into()),
+            ("storage.logs", config.storage.logs, kept.storage.logs),
             ("cluster.workflow_partitions", config.cluster.workflow_partitions, kept.cluster.workflow_partitions),
         ];
 

@@ -46,7 +46,7 @@ impl FailedBatches {
 
     /// Notes the `error` of a batch, or its success.
     pub(super) fn note(&self, target: TopicPartition<'_>, stamp: ProducerStamp, error: Option<ResponseError>) {
-        if error.is_none() && self.0.read().is_empty() {
+        if error.is_none() && !self.has_failed(target, stamp) {
             return;
         }
 
@@ -66,6 +66,11 @@ impl FailedBatches {
             }
             Some(_) => {}
         }
+    }
+
+    fn has_failed(&self, target: TopicPartition<'_>, stamp: ProducerStamp) -> bool {
+        let known = self.0.read();
+        !known.is_empty() && known.contains_key(&key_of(target, stamp))
     }
 }
 
