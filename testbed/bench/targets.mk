@@ -64,6 +64,9 @@ bench-models: program ## measure a model beside its bare engine: the time of a r
 	testbed/suites/models/setup-models.sh
 	$(MODELS_PYTHON) testbed/suites/models/models-speed.py $(PROGRAM)
 
+bench-integrations: program ## run the integration tests that take times one at a time, and fail if a time misses its target
+	@JUDGE_SPEED=1 testbed/suites/run-integrations.sh 1 modules-integration map-integration new-test
+
 ##@ Tests at scale
 
 backup-scale: ## back up 5 GB and 100,000 workflows under load to a real S3 server, restore and compare; ARGS="--gb 1"

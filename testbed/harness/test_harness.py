@@ -1,13 +1,18 @@
 """Tests the parts of the kit that need no node. `make test-slow` runs them."""
 
+import contextlib
 import http.server
+import io
+import os
 import sys
 import threading
 import unittest
+from unittest import mock
 
 from harness.command import Command
 from harness.endpoint import Endpoint, RequestError, until_success
 from harness.ports import free_ports
+from harness.report import Report
 from harness.waiting import until
 
 
@@ -54,3 +59,11 @@ class Kit(unittest.TestCase):
         command = Command(sys.executable, ["-c", "raise SystemExit(input())"])
         self.assertEqual(command.attempt(stdin="refused").stdout, "refused\n")
         self.assertRaisesRegex(SystemExit, "status 1: .*\nrefused", command.run, stdin="refused")
+
+    def test_slow_time_fails_only_a_benchmark(self):
+        self.enterContext(contextlib.redirect_stdout(io.StringIO()))
+        for setting, is_missed in [("", False), ("1", True)]:
+            report = Report()
+            with mock.patch.dict(os.environ, JUDGE_SPEED=setting):
+                report.add_speed("an answer", 6, "s", target=5)
+            self.assertEqual(report.missed, is_missed)

@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
-# Runs the parts of `make test-integrations`, also after a failure, and prints the time and the result of each.
+# Runs the parts of `make test-integrations`, JOBS at once and also after a failure, and prints the time and the result of each.
 # Their output is in target/integrations.
 #
-#   testbed/suites/run-integrations.sh JOBS "TARGETS THAT SHARE THE MACHINE" "TARGETS THAT RUN ALONE"
+#   testbed/suites/run-integrations.sh JOBS TARGET..
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 mkdir -p target/integrations
@@ -17,7 +17,4 @@ run() {
 }
 export -f run
 
-status=0
-xargs -r -n 1 -P "$1" bash -c 'run "$@"' run <<<"$2" || status=1
-xargs -r -n 1 bash -c 'run "$@"' run <<<"$3" || status=1
-exit "$status"
+xargs -r -n 1 -P "$1" bash -c 'run "$@"' run <<<"${*:2}"

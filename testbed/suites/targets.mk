@@ -45,12 +45,11 @@ workflow-cases: ## run the recorded executions of AWS Step Functions in the fold
 ##@ Tests with other systems
 
 # These share two builds: the program with all features, and the tests. BINARY names another program with all features.
-# Most of them wait much of the time, so JOBS of them run at once, the longest first. Those that measure a time run alone.
+# Most of them wait much of the time, so JOBS of them run at once, the longest first. So none has a bound on speed.
 JOBS ?= 3
 INTEGRATIONS := kubernetes-integration map-integration backup-integration alerts-integration mirror-integration docker-integration \
 	kafka-integration services-integration hosting-integration site-integration rabbitmq-integration graph-integration small-programs package-integration \
-	models-integration map-scale new-test python-first-minute schemas-integration upgrade-integration actionlint
-TIMED_INTEGRATIONS := bench-models modules-integration rabbitmq-scale
+	modules-integration models-integration map-scale new-test python-first-minute schemas-integration upgrade-integration actionlint
 # Runs the tests of one package. With -p, cargo would compile their dependencies again, with fewer features.
 test-package = cargo nextest run --locked --tests --features $(FEATURES) -E 'package($(1))'
 export PATH := $(PATH):$(CURDIR)/target/tools/nextest/bin
@@ -58,7 +57,7 @@ PREVIOUS_RELEASE := f10d5a0
 PREVIOUS := target/releases/$(PREVIOUS_RELEASE)/target/debug/tiebeam
 
 test-integrations: packages test-tools build-tests $(PREVIOUS) ## run all of the following, which install their large real parts; a part that can't be installed fails
-	@testbed/suites/run-integrations.sh $(JOBS) "$(INTEGRATIONS)" "$(TIMED_INTEGRATIONS)"
+	@testbed/suites/run-integrations.sh $(JOBS) $(INTEGRATIONS)
 
 $(PREVIOUS):
 	testbed/suites/release/build-previous.sh $(PREVIOUS_RELEASE)

@@ -11,6 +11,7 @@ from pathlib import Path
 
 from harness.command import Command
 from harness.dev_cluster import dev_cluster
+from harness.report import Report
 from harness.waiting import until
 
 TARGET_S = 120
@@ -27,7 +28,7 @@ def order(tiebeam: Command) -> None:
     until("the order's workflow completes", lambda: completed() > before)
 
 
-def run(program: str, language: str, target: Path | None) -> None:
+def run(program: str, language: str, target: Path | None, report: Report) -> None:
     tiebeam = Command(program, timeout_s=600)
     tiebeam.run("new", "shop", "--language", language)
     os.chdir("shop")
@@ -46,8 +47,7 @@ def run(program: str, language: str, target: Path | None) -> None:
         tiebeam.run("context", "use", "test")
         tiebeam.run("apply", ".")
         order(tiebeam)
-        seconds = time.monotonic() - began
-        print(f"from the cluster's start to a finished workflow: {seconds:.0f} s, target {TARGET_S} s")
+        report.add_speed("from the cluster's start to a finished workflow", time.monotonic() - began, "s", TARGET_S)
         os.kill(cores[0].pid, signal.SIGSTOP)
         try:
             tiebeam.run("kv", "put", "first-node", "frozen")
@@ -55,11 +55,9 @@ def run(program: str, language: str, target: Path | None) -> None:
             cluster.dev("kill", "core-1")
         tiebeam.run("kv", "put", "first-node", "dead")
         print("commands skip a frozen node and a dead one")
-    if seconds > TARGET_S:
-        sys.exit("wrong: the target is missed")
 
 
-def main() -> None:
+def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("program", type=Path)
     parser.add_argument("--language", choices=["yaml", "rust"], default="yaml")
@@ -67,11 +65,13 @@ def main() -> None:
     arguments = parser.parse_args()
     program = str(arguments.program.resolve())
     target = arguments.target_dir and arguments.target_dir.resolve()
+    report = Report()
     with tempfile.TemporaryDirectory() as folder:
         os.chdir(folder)
         os.environ.update(XDG_CONFIG_HOME=folder, TIEBEAM_NODE="", TIEBEAM_CONTEXT="", TIEBEAM_TOKEN="")
-        run(program, arguments.language, target)
+        run(program, arguments.language, target, report)
+    return int(report.missed)
 
 
 if __name__ == "__main__":
-    main()
+    sys.exit(main())

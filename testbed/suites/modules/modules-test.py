@@ -3,7 +3,7 @@
 
     testbed/suites/modules/modules-test.py target/release/tiebeam
 
-Run testbed/suites/modules/build-modules.sh before. Exits with 1 if a check fails or a figure misses its target.
+Run testbed/suites/modules/build-modules.sh before. Exits with 1 if a check fails. `make bench-integrations` also judges the times.
 """
 
 import contextlib
@@ -85,7 +85,7 @@ def guide(binary: str, directory: Path, report: Report) -> None:
             return time.monotonic() - began
 
         times = [save(f"at save {number} we have") for number in range(SAVES)]
-        report.add(f"from a save to the new answer, longest of {SAVES}", max(times), "s", 5)
+        report.add_speed(f"from a save to the new answer, longest of {SAVES}", max(times), "s", 5)
 
 
 def cluster_access(site: Site) -> None:
@@ -116,7 +116,7 @@ def faults(site: Site, report: Report) -> None:
             site.cluster.http.fetch("POST", "/api/durable/account/ada/statement", {})
             longest = max(longest, time.monotonic() - began)
         expect(f"{task} ends only its actor", answers, reason)
-        report.add(f"longest call of another actor during {task}", longest * 1000, "ms", 250)
+        report.add_speed(f"longest call of another actor during {task}", longest * 1000, "ms", 250)
 
 
 def upgrades(site: Site) -> None:

@@ -265,7 +265,7 @@ def main() -> None:
         report.add("time", seconds, "s")
         report.add("highest memory of a core", memory_mib, "MiB")
         if first:
-            report.add("time, compared with the first file", seconds / first[0], "times", 1.1 * copies / options.copies[0])
+            report.add_speed("time, compared with the first file", seconds / first[0], "times", 1.1 * copies / options.copies[0])
             report.add("memory, compared with the first file", memory_mib / first[1], "times", 1.25)
         first = first or (seconds, memory_mib)
 
