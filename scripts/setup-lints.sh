@@ -4,27 +4,16 @@
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 readonly RUFF=0.17.8 MYPY=2.5.0 CARGO_DENY=0.19.0
-readonly DIR=$PWD/target/tools/lints
+readonly DIR=$PWD/target/tools/lints APT=$PWD/testbed/harness/tools/apt.sh
 
 fail() {
     echo "setup-lints: $*" >&2
     exit 1
 }
 
-apt_get() {
-    local root=()
-    [ "$(id -u)" = 0 ] || root=(sudo -n)
-    "${root[@]}" env DEBIAN_FRONTEND=noninteractive apt-get -qq -o DPkg::Lock::Timeout=300 "$@" >/dev/null
-}
-
-# Runs a command that needs Debian's package lists, which are empty on a fresh machine.
-with_package_lists() {
-    "$@" 2>/dev/null || { apt_get update && "$@"; }
-}
-
 install_python_linters() {
     python3 -c 'import ensurepip, venv' 2>/dev/null ||
-        with_package_lists apt_get install -y --no-install-recommends python3 python3-venv ca-certificates ||
+        "$APT" install python3 python3-venv ca-certificates ||
         fail "install Python 3.11 or newer, with its module venv"
     python3 -m venv --clear "$DIR/python"
     "$DIR/python/bin/pip" install -q --disable-pip-version-check "ruff==$RUFF" "mypy==$MYPY"
@@ -34,7 +23,7 @@ install_python_linters() {
 # The version is that of the Debian release. Other systems must bring their own.
 install_shellcheck() {
     if command -v apt-get >/dev/null; then
-        (cd "$DIR" && with_package_lists apt-get -qq download shellcheck) || fail "apt-get can't download shellcheck"
+        (cd "$DIR" && "$APT" download shellcheck) || fail "install shellcheck"
         dpkg-deb --fsys-tarfile "$DIR"/shellcheck_*.deb | tar -x -C "$DIR" --strip-components=3 ./usr/bin/shellcheck
         rm "$DIR"/shellcheck_*.deb
     else

@@ -4,49 +4,28 @@
 #   scripts/setup-tests.sh [quick|python|kafka]      only what `make test` or `make test-python` needs, or only the clients of Kafka
 set -euo pipefail
 cd "$(dirname "$0")/.."
-readonly NEXTEST=0.9.132 PYTHON_OLDEST=3.11
+readonly NEXTEST=0.9.132 PYTHON_OLDEST=3.11 APT=$PWD/testbed/harness/tools/apt.sh
 say() { echo "setup-tests: $*"; }
-
-# Prints the command prefix for running as root, which is empty for root. Fails if sudo would ask for a password.
-as_root() {
-    if [ "$(id -u)" = 0 ]; then return 0; fi
-    command -v sudo >/dev/null && sudo -n true 2>/dev/null && echo "sudo -n"
-}
-
-# Installs packages of Debian, if this user may.
-install_packages() {
-    command -v apt-get >/dev/null || { say "no apt-get here to install $*"; return 1; }
-    local root
-    root=$(as_root) || { say "neither root nor sudo without a password to install $*"; return 1; }
-    local get="$root env DEBIAN_FRONTEND=noninteractive apt-get -qq -o DPkg::Lock::Timeout=60"
-    # The package lists may be empty or outdated, so update them after a failure.
-    $get install -y --no-install-recommends "$@" >/dev/null 2>&1 ||
-        { $get update >/dev/null 2>&1 && $get install -y --no-install-recommends "$@" >/dev/null 2>&1; } ||
-        { say "apt-get can't install $*"; return 1; }
-}
 
 # Installs Python unless it can make virtual environments already. Debian has that part in a package of its own.
 ensure_python() {
-    python3 -c 'import ensurepip, venv' >/dev/null 2>&1 || install_packages python3 python3-venv ca-certificates
+    python3 -c 'import ensurepip, venv' >/dev/null 2>&1 || "$APT" install python3 python3-venv ca-certificates
 }
 
 # Installs what the tests need to cut the network between nodes. Only root can run these tests.
 ensure_network_tools() {
     [ "$(id -u)" = 0 ] || return 1
-    { command -v iptables && command -v ip && command -v unshare; } >/dev/null || install_packages iptables iproute2 util-linux || return 1
+    { command -v iptables && command -v ip && command -v unshare; } >/dev/null || "$APT" install iptables iproute2 util-linux || return 1
     unshare --net true 2>/dev/null
 }
 
 # Fetches Prometheus and its tool alone: the whole package would start a server.
 fetch_prometheus() {
-    local dir root
+    local dir
     dir=$(mktemp -d)
-    download() { (cd "$dir" && apt-get -qq download prometheus >/dev/null 2>&1); }
-    if download || { root=$(as_root) && $root apt-get -qq update >/dev/null 2>&1 && download; }; then
+    if (cd "$dir" && "$APT" download prometheus); then
         mkdir -p target/tools
         dpkg-deb --fsys-tarfile "$dir"/prometheus_*.deb | tar -x -C target/tools --strip-components=3 ./usr/bin/promtool ./usr/bin/prometheus
-    else
-        say "apt-get can't download prometheus"
     fi
     rm -r "$dir"
     [ -x target/tools/promtool ] && [ -x target/tools/prometheus ]
@@ -140,7 +119,7 @@ report=$(PATH=$PATH:$PWD/target/tools/nextest/bin cargo nextest show-config vers
 [ "${1:-}" != quick ] || exit 0
 
 ensure_pythons_for_tests
-if command -v erl >/dev/null || install_packages erlang-base; then
+if command -v erl >/dev/null || "$APT" install erlang-base; then
     say "erl is there"
 else
     say "SKIPPED: the comparison with real OTP, which needs erl (tests/oracle of tiebeam-actor); the rest runs"
@@ -156,12 +135,12 @@ if [ -e target/tools/kafka-clients/complete ] || install_kafka_clients; then
 else
     say "SKIPPED: whether Kafka's own clients work with topics, which needs python3 and PyPI; the rest runs"
 fi
-if command -v kcat >/dev/null || install_packages kcat; then
+if command -v kcat >/dev/null || "$APT" install kcat; then
     say "kcat is there"
 else
     say "SKIPPED: whether kcat works with topics, which needs Debian's kcat; the rest runs"
 fi
-if command -v pebble >/dev/null || install_packages pebble; then
+if command -v pebble >/dev/null || "$APT" install pebble; then
     say "Pebble is there"
 else
     say "SKIPPED: whether the cluster obtains certificates by ACME, which needs Debian's pebble; the rest runs"

@@ -11,25 +11,6 @@ NATS_VERSION=2.15.1
 peers=("wrk wrk" "/usr/sbin/nginx nginx" "openssl openssl" "etcd etcd-server"
   "redis-server redis-server" "/usr/lib/postgresql/*/bin/pgbench postgresql")
 
-as_root=()
-if [ "$(id -u)" != 0 ]; then
-  as_root=(sudo -n)
-fi
-
-# Only the programs are needed. On this run level, the packages start no services.
-get() {
-  "${as_root[@]}" env DEBIAN_FRONTEND=noninteractive RUNLEVEL=1 apt-get "$@" >/dev/null 2>&1
-}
-
-install() {
-  command -v apt-get >/dev/null || { echo "no apt-get"; return 1; }
-  [ "$(id -u)" = 0 ] || sudo -n true 2>/dev/null || { echo "neither root nor sudo without a password"; return 1; }
-  # The lists of a fresh machine are empty, hence the second try.
-  get install -y --no-install-recommends "$1" && return
-  get update || true
-  get install -y --no-install-recommends "$1" || { echo "apt-get could not install it"; return 1; }
-}
-
 is_there() {
   command -v "$1" >/dev/null || compgen -G "$1" >/dev/null
 }
@@ -38,7 +19,7 @@ for peer in "${peers[@]}"; do
   read -r command package <<<"$peer"
   if is_there "$command"; then
     echo "bench-peers: $package is there"
-  elif why=$(install "$package"); then
+  elif why=$(testbed/harness/tools/apt.sh install "$package" 2>&1); then
     echo "bench-peers: $package installed"
   else
     echo "bench-peers: $package skipped: $why"

@@ -4,8 +4,7 @@ set -euo pipefail
 cd "$(dirname "$0")/../../.."
 
 if [ ! -x /usr/lib/postgresql/15/bin/postgres ] || ! command -v pebble >/dev/null || ! command -v curl >/dev/null; then
-    apt-get -qq update
-    DEBIAN_FRONTEND=noninteractive apt-get -qq install -y --no-install-recommends postgresql-15 pebble curl >/dev/null
+    testbed/harness/tools/apt.sh install postgresql-15 pebble curl
 fi
 
 if [ ! -d target/tools/site ]; then

@@ -19,14 +19,8 @@ fail() {
     exit 1
 }
 
-install_java() {
-    local root=()
-    [ "$(id -u)" = 0 ] || root=(sudo -n)
-    get() { "${root[@]}" env DEBIAN_FRONTEND=noninteractive apt-get -qq "$@" >/dev/null; }
-    get update && get install -y --no-install-recommends default-jdk-headless unzip
-}
-
-{ command -v javac && command -v unzip; } >/dev/null || install_java || fail "install unzip, and a JDK for Java 17 or newer"
+{ command -v javac && command -v unzip; } >/dev/null || testbed/harness/tools/apt.sh install default-jdk-headless unzip ||
+    fail "install unzip, and a JDK for Java 17 or newer"
 wanted="${PACKAGES[*]} $WHEEL ${JARS[*]}"
 [ "$(cat "$DIR/complete" 2>/dev/null)" != "$wanted" ] || exit 0
 

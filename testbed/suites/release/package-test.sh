@@ -19,7 +19,7 @@ inside() {
 
 create_system() {
     local mirror release
-    command -v debootstrap >/dev/null || apt-get install -y -qq debootstrap
+    command -v debootstrap >/dev/null || "$(dirname "$0")/../../harness/tools/apt.sh" install debootstrap
     release=$(sed -n 's/^VERSION_CODENAME=//p' /etc/os-release)
     # shellcheck disable=SC2016 # apt expands it
     mirror=$(apt-get indextargets --format '$(REPO_URI)' "Codename: $release" "Origin: Debian" | sed -n 1p)

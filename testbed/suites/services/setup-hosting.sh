@@ -2,20 +2,17 @@
 # Installs what hosting-test.py deploys into target/tools/hosting: JupyterLab from PyPI, and Redis and a registry from Debian.
 set -euo pipefail
 cd "$(dirname "$0")/../../.."
+readonly APT=$PWD/testbed/harness/tools/apt.sh
+
 testbed/suites/dashboard/setup-browser.sh
 mkdir -p target/tools/hosting/bin
 cd target/tools/hosting
 
-root=()
-[ "$(id -u)" = 0 ] || root=(sudo -n)
-get() { "${root[@]}" env DEBIAN_FRONTEND=noninteractive apt-get -qq "$@" >/dev/null; }
-
 # The packages redis-server and docker-registry would start their daemons, so neither is installed.
 if [ ! -x bin/docker-registry ] || [ ! -x bin/redis-server ] || ! command -v htpasswd >/dev/null; then
-    get update
-    get install -y --no-install-recommends redis-tools apache2-utils
+    "$APT" install redis-tools apache2-utils
     ln -sf /usr/bin/redis-check-rdb bin/redis-server
-    apt-get -qq download docker-registry
+    "$APT" download docker-registry
     dpkg-deb --fsys-tarfile docker-registry_*.deb | tar -x --strip-components 2 ./usr/bin/docker-registry
     rm docker-registry_*.deb
 fi
