@@ -13,7 +13,7 @@ use tiebeam_node::cluster::Cluster;
 use tiebeam_node::cluster::leases::Fence;
 use tiebeam_node::cluster::singletons::Singleton;
 use tiebeam_node::cluster::virtual_actors::{Activation, HostingConfig, Kind};
-use tiebeam_node::{Config, Handle, Node, telemetry};
+use tiebeam_node::{Config, Handle, telemetry};
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::{CALLS_FILE, Call, FILE, RATE_KEY, Run};
