@@ -48,6 +48,13 @@ impl Claims {
         }
     }
 
+    /// Waits until nobody has a claim on the object.
+    pub(crate) async fn released(&self, kind: ObjectKind, name: &str) {
+        let key = (kind, name.to_owned());
+        // Can't fail, because `self` holds the sender.
+        let _ = self.0.subscribe().wait_for(|claims| !claims.contains_key(&key)).await;
+    }
+
     pub(crate) fn try_claim(&self, kind: ObjectKind, name: &str) -> Option<Claim> {
         let key = (kind, name.to_owned());
         let is_claimed = self.0.send_if_modified(|claims| {

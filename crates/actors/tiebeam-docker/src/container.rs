@@ -67,7 +67,7 @@ impl Container {
 
         let mut watch = Watch::new(spec.handle(), running.id.clone());
         let mut container = Self { spec, removal, output_end };
-        if let Err(problem) = container.wait_until_healthy(&mut watch).await {
+        if let Err(problem) = Self::wait_until_healthy(&container.spec, &mut watch).await {
             container.remove(Duration::ZERO).await;
             return Err(ExitReason::Other(format!("container {}: {problem}", container.spec.name())));
         }
@@ -83,14 +83,14 @@ impl Container {
         Ok(container)
     }
 
-    async fn wait_until_healthy(&self, watch: &mut Watch) -> Result<(), NotHealthy> {
-        match timeout(self.spec.start_timeout, watch.until_healthy()).await {
+    async fn wait_until_healthy(spec: &ContainerSpec, watch: &mut Watch) -> Result<(), NotHealthy> {
+        match timeout(spec.start_timeout, watch.until_healthy()).await {
             Ok(Ok(())) => Ok(()),
             Ok(Err(exit)) => {
-                *lock(&self.spec.handle.0.last_exit) = Some(exit.clone());
+                *lock(&spec.handle.0.last_exit) = Some(exit.clone());
                 Err(NotHealthy::Ended(exit))
             }
-            Err(_) => Err(NotHealthy::TimedOut(self.spec.start_timeout)),
+            Err(_) => Err(NotHealthy::TimedOut(spec.start_timeout)),
         }
     }
 

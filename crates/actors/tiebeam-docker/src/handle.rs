@@ -12,7 +12,7 @@ use tiebeam_world::lock;
 use tokio::sync::watch;
 
 use crate::engine::Engine;
-use crate::error::DockerError;
+use crate::error::{DockerError, ObjectKind};
 use crate::exit::ContainerExit;
 use crate::logs::{LogLine, Logs};
 
@@ -79,6 +79,12 @@ impl ContainerHandle {
             // Can't fail, because this handle owns the sender.
             let _ = changes.changed().await;
         }
+    }
+
+    /// Waits until no actor supervises the container, and its removal is over. After a kill, that goes on in the
+    /// background, for a minute if the engine fails.
+    pub async fn released(&self) {
+        self.0.engine.claims.released(ObjectKind::Container, &self.0.name).await;
     }
 
     /// Returns why the container last ended by itself.

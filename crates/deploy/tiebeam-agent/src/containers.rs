@@ -50,6 +50,7 @@ pub(crate) async fn launch(
     let handle = spec.handle();
     let output = handle.subscribe().map(|line| line.text).boxed();
     let usage = usage(handle.clone());
+    let cleanup = removed(handle.clone()).boxed();
 
     let start = move |starter: Starter| {
         async move {
@@ -80,7 +81,11 @@ pub(crate) async fn launch(
         }
         .boxed()
     };
-    Ok(Launch { start: Box::new(start), output, usage, observer: None })
+    Ok(Launch { start: Box::new(start), output, usage, observer: None, cleanup: Some(cleanup) })
+}
+
+async fn removed(handle: ContainerHandle) {
+    handle.released().await;
 }
 
 fn exit_status(handle: ContainerHandle) -> ReadExitStatus {

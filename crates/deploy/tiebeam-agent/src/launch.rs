@@ -28,9 +28,13 @@ pub(crate) struct Launch {
     pub(crate) usage: BoxStream<'static, Reading>,
     /// Shows whether the process of a program still exists.
     pub(crate) observer: Option<PortObserver>,
+    /// Once its actor has ended, this waits until its process or container is gone too.
+    pub(crate) cleanup: Option<Cleanup>,
 }
 
 pub(crate) type Start = Box<dyn FnOnce(Starter) -> BoxFuture<'static, Result<Started, ExitReason>> + Send>;
+
+pub(crate) type Cleanup = BoxFuture<'static, ()>;
 
 pub(crate) type ReadExitStatus = Box<dyn Fn() -> Option<i32> + Send + Sync>;
 
@@ -69,7 +73,7 @@ impl Launch {
         };
         let output = stream::empty().boxed();
         let usage = stream::empty().boxed();
-        Ok(Self { start: Box::new(start), output, usage, observer: None })
+        Ok(Self { start: Box::new(start), output, usage, observer: None, cleanup: None })
     }
 }
 

@@ -47,7 +47,7 @@ pub(crate) async fn launch(
 
     let output = stream::empty().boxed();
     let usage = stream::empty().boxed();
-    Ok(Launch { start: Box::new(start), output, usage, observer: None })
+    Ok(Launch { start: Box::new(start), output, usage, observer: None, cleanup: None })
 }
 
 /// Notes that `version` would be to blame if the first actor ended now.

@@ -20,6 +20,7 @@ use crate::host::Host;
 use crate::instance::Instance;
 use crate::launch::{self, Launch, ReadExitStatus, Started};
 use crate::program_setup::ProgramSetup;
+use crate::run::POLL_INTERVAL;
 use crate::usage::Reading;
 use crate::variables::Variables;
 
@@ -76,7 +77,15 @@ pub(crate) fn launch(
     };
 
     let usage = usage(Arc::clone(&instance.host), observer.clone());
-    Ok(Launch { start: Box::new(start), output: output(observer.clone()), usage, observer: Some(observer) })
+    let output = output(observer.clone());
+    let cleanup = reaped(observer.clone()).boxed();
+    Ok(Launch { start: Box::new(start), output, usage, observer: Some(observer), cleanup: Some(cleanup) })
+}
+
+async fn reaped(observer: PortObserver) {
+    while observer.status().os_pid.is_some() {
+        tiebeam_world::sleep(POLL_INTERVAL).await;
+    }
 }
 
 fn config(

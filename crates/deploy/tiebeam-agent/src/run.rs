@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures::StreamExt as _;
-use futures::future::{Either, join};
+use futures::future::{Either, OptionFuture, join};
 use futures::stream::BoxStream;
 use rustix::process::Signal;
 use tiebeam_actor::{ExitReason, Pid, Starter, Supervisor};
@@ -25,7 +25,7 @@ use crate::error::{HealthTimeout, PrepareError, RunError};
 use crate::health::Health;
 use crate::hosted::{HostedNode, Readiness};
 use crate::instance::{Instance, Phase};
-use crate::launch::{Launch, Start, Started};
+use crate::launch::{Cleanup, Launch, Start, Started};
 use crate::probe::Probe;
 use crate::program_setup::ProgramSetup;
 use crate::usage::Reading;
@@ -45,7 +45,7 @@ const DEREGISTRATION_WAIT: Duration = Duration::from_millis(500);
 const CLEANUP_WAIT: Duration = Duration::from_secs(5);
 
 const LEASE_WAIT: Duration = Duration::from_secs(5);
-const POLL_INTERVAL: Duration = Duration::from_millis(20);
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The last exit of an actor that is linked to the runner.
 pub(crate) type Exits = watch::Sender<Option<(Pid, ExitReason)>>;
@@ -54,16 +54,23 @@ pub(crate) type Exits = watch::Sender<Option<(Pid, ExitReason)>>;
 /// future is dropped, the instance is killed.
 pub(crate) async fn once(instance: &Arc<Instance>, starter: Starter, exits: &Exits) -> Result<(), RunError> {
     let run_lock = Arc::clone(&instance.run_lock).lock_owned().await;
-    let mut guard =
-        RunGuard { instance: Arc::clone(instance), observer: None, setup: None, lease: None, run_lock: Some(run_lock) };
+    let mut guard = RunGuard {
+        instance: Arc::clone(instance),
+        observer: None,
+        cleanup: None,
+        setup: None,
+        lease: None,
+        run_lock: Some(run_lock),
+    };
 
-    let Launch { start, mut output, usage, observer } = tokio::select! {
+    let Launch { start, mut output, usage, observer, cleanup } = tokio::select! {
         biased;
         () = instance.reached(Phase::Stopping) => return Ok(()),
         launch = Box::pin(prepare(instance, &mut guard)) => launch?,
     };
     instance.set_preparing(None);
     guard.observer = observer;
+    guard.cleanup = cleanup;
 
     let readiness = guard.setup.as_ref().and_then(|setup| setup.node.as_ref()).map(HostedNode::readiness);
     let mut starter = starter.named(process_name(instance));
@@ -430,6 +437,7 @@ fn process_name(instance: &Instance) -> String {
 struct RunGuard {
     instance: Arc<Instance>,
     observer: Option<PortObserver>,
+    cleanup: Option<Cleanup>,
     setup: Option<ProgramSetup>,
     lease: Option<Lease>,
     run_lock: Option<OwnedMutexGuard<()>>,
@@ -467,17 +475,13 @@ impl Drop for RunGuard {
         if tokio::runtime::Handle::try_current().is_err() {
             return;
         }
-        let observer = self.observer.take();
+        let cleanup = self.cleanup.take();
         let held = (self.setup.take(), self.lease.take(), self.run_lock.take());
         drop(tiebeam_world::spawn("agent.kill", async move {
-            futures::future::OptionFuture::from(ended).await;
-            let reaped = async {
-                while observer.as_ref().is_some_and(|observer| observer.status().os_pid.is_some()) {
-                    sleep(POLL_INTERVAL).await;
-                }
-            };
-            // A process that hangs in the kernel after SIGKILL never runs its own code again.
-            let _ = timeout(CLEANUP_WAIT, reaped).await;
+            OptionFuture::from(ended).await;
+            // A process that hangs in the kernel after SIGKILL never runs its own code again. The removal of a
+            // container goes on by itself.
+            let _ = timeout(CLEANUP_WAIT, OptionFuture::from(cleanup)).await;
             drop(held);
         }));
     }

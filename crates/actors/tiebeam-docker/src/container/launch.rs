@@ -4,13 +4,13 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use bollard::models::{ContainerInspectResponse, NetworkConnectRequest};
+use bollard::models::{ContainerCreateBody, ContainerInspectResponse, NetworkConnectRequest};
 use bollard::query_parameters::CreateContainerOptions;
 
 use super::removal::Removal;
 use crate::error::{DockerError, ObjectKind};
 use crate::exit::ContainerExit;
-use crate::handle::Running;
+use crate::handle::{ContainerHandle, Running, Shared};
 use crate::image::Image;
 use crate::resource::Resource;
 use crate::spec::ContainerSpec;
@@ -42,7 +42,7 @@ pub(super) async fn adopt_or_create(spec: &ContainerSpec, removal: &mut Removal)
     }
 
     removal.set_due();
-    let created = create(spec, &image_id).await;
+    let created = create(spec, &image_id, removal).await;
     if created.as_ref().is_err_and(|error| !error.is_retryable()) {
         tracing::debug!(container = name, "engine refused the container, removing what was created");
         removal.remove(Duration::ZERO, std::future::ready(())).await;
@@ -52,15 +52,14 @@ pub(super) async fn adopt_or_create(spec: &ContainerSpec, removal: &mut Removal)
 
 /// Creates the container, connects it to its further networks, and starts it. Fails before the start if the engine has
 /// dropped one of its limits.
-async fn create(spec: &ContainerSpec, image_id: &str) -> Result<Running, DockerError> {
+async fn create(spec: &ContainerSpec, image_id: &str, removal: &mut Removal) -> Result<Running, DockerError> {
     let engine = &spec.handle.0.engine;
     let name = spec.name();
     let client = engine.client().await?;
 
-    let options = CreateContainerOptions { name: Some(name.to_owned()), ..Default::default() };
     tracing::debug!(container = name, image_id, "creating a container");
-    let create = client.create_container(Some(options), spec.create_request(image_id));
-    let id = engine.request(&format!("create the container {name}"), create).await?.id;
+    let creation = request_creation(spec.handle(), spec.create_request(image_id));
+    let id = removal.await_creation(Box::pin(creation)).await?;
 
     let inspect = async || engine.inspect(&id).await?.ok_or_else(|| DockerError::NotRunning { name: name.to_owned() });
     if let Some(limit) = spec.dropped_limit(&inspect().await?) {
@@ -76,6 +75,17 @@ async fn create(spec: &ContainerSpec, image_id: &str) -> Result<Running, DockerE
 
     engine.request(&format!("start the container {name}"), client.start_container(&id, None)).await?;
     Ok(running(spec, inspect().await?))
+}
+
+/// Returns the id of the new container.
+async fn request_creation(handle: ContainerHandle, body: ContainerCreateBody) -> Result<String, DockerError> {
+    let Shared { engine, name, .. } = &*handle.0;
+    let client = engine.client().await?;
+
+    let options = CreateContainerOptions { name: Some(name.clone()), ..Default::default() };
+    let create = client.create_container(Some(options), body);
+    let created = engine.request(&format!("create the container {name}"), create).await?;
+    Ok(created.id)
 }
 
 fn running(spec: &ContainerSpec, container: ContainerInspectResponse) -> Running {

@@ -3,6 +3,8 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
+
 use crate::claims::Claim;
 use crate::engine::RETRY_PAUSE;
 use crate::error::{DockerError, ObjectKind};
@@ -11,6 +13,9 @@ use crate::handle::ContainerHandle;
 /// How long the removal in the background goes on while the engine fails. Then the container is an orphan.
 const RETRIES_DURATION_MAX: Duration = Duration::from_secs(60);
 
+/// The request that creates a container. It returns the id.
+type Creation = BoxFuture<'static, Result<String, DockerError>>;
+
 pub(super) struct Removal {
     handle: ContainerHandle,
     /// Moves into the task that removes the container in the background.
@@ -18,16 +23,26 @@ pub(super) struct Removal {
     /// Unset until the start has adopted the container or begins to create it. A start that fails earlier must leave a
     /// running container for the next attempt to adopt.
     is_due: bool,
+    /// Set while that request is under way.
+    creation: Option<Creation>,
 }
 
 impl Removal {
     pub(super) async fn claim(handle: &ContainerHandle) -> Result<Self, DockerError> {
         let claim = handle.0.engine.claims.claim(ObjectKind::Container, &handle.0.name).await?;
-        Ok(Self { handle: handle.clone(), claim: Some(claim), is_due: false })
+        Ok(Self { handle: handle.clone(), claim: Some(claim), is_due: false, creation: None })
     }
 
     pub(super) const fn set_due(&mut self) {
         self.is_due = true;
+    }
+
+    /// Awaits `creation`. If the start is interrupted, the removal awaits it instead: the engine goes on with the
+    /// request, so an earlier removal would find nothing.
+    pub(super) async fn await_creation(&mut self, creation: Creation) -> Result<String, DockerError> {
+        let created = self.creation.insert(creation).await;
+        self.creation = None;
+        created
     }
 
     /// Stops the container, awaits `before_removal`, and removes it. After a failure, dropping this tries again.
@@ -65,7 +80,13 @@ impl Drop for Removal {
 
         let ContainerHandle(shared) = self.handle.clone();
         let claim = self.claim.take();
+        let creation = self.creation.take();
         tiebeam_world::spawn("docker.remove", async move {
+            if let Some(creation) = creation {
+                let created = creation.await;
+                tracing::debug!(container = shared.name, ?created, "waited for a creation before the removal");
+            }
+
             let remove = async {
                 while let Err(error) = shared.engine.remove_container(&shared.name, Duration::ZERO).await {
                     tracing::debug!(container = shared.name, %error, "can't remove a container, retrying");

@@ -71,6 +71,27 @@ async fn container_that_was_stopped_during_an_outage_is_removed_afterwards() {
 }
 
 #[tokio::test]
+async fn actor_that_is_killed_while_a_slow_engine_creates_its_container_leaves_none() {
+    let Some(test) = Fixture::new() else { return };
+    let proxy =
+        Proxy::new(|line| if line.contains("/create") { Treatment::Delay(line) } else { Treatment::Forward(line) });
+    let spec = test.server_of(&Docker::new(proxy.socket(), &test.owner), "web");
+    let web = spec.handle();
+
+    let start = test.system.starter().named("web").spawn::<Container>(spec);
+    let kill = async {
+        WAIT.until_true("a request for the creation", || proxy.count("/create") == 1).await;
+        test.system.exit(test.system.whereis("web").unwrap(), ExitReason::Kill);
+    };
+    let (started, ()) = tokio::join!(start, kill);
+    assert!(started.is_err());
+
+    soon(web.released()).await;
+    assert_eq!(proxy.count("DELETE "), 1);
+    assert!(test.list("container").is_empty());
+}
+
+#[tokio::test]
 async fn start_during_an_outage_leaves_the_container_for_the_next_start() {
     let Some(test) = Fixture::new() else { return };
     let mut proxy = Proxy::new(Treatment::Forward);

@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use tiebeam_docker::Docker;
 use tiebeam_world::{TaskGuard, lock};
@@ -12,6 +13,8 @@ use tokio::net::{UnixListener, UnixStream};
 pub(crate) enum Treatment {
     /// Sends the engine this request line instead.
     Forward(String),
+    /// As `Forward`, after a second.
+    Delay(String),
     /// Answers with this status and JSON.
     Answer(u16, &'static str),
     /// Never answers.
@@ -72,8 +75,13 @@ async fn relay(client: UnixStream, treat: Treat, requests: Arc<Mutex<Vec<String>
     let mut headers = String::new();
     while client.read_line(&mut headers).await? > "\r\n".len() {}
     lock(&requests).push(format!("{line}{headers}"));
-    match treat(line) {
-        Treatment::Forward(line) => {
+
+    let treatment = treat(line);
+    if matches!(treatment, Treatment::Delay(_)) {
+        tiebeam_world::sleep(Duration::from_secs(1)).await;
+    }
+    match treatment {
+        Treatment::Forward(line) | Treatment::Delay(line) => {
             let mut engine = UnixStream::connect(Docker::SOCKET).await?;
             engine.write_all(format!("{line}{headers}").as_bytes()).await?;
             return tokio::io::copy_bidirectional(&mut client, &mut engine).await.map(drop);
