@@ -45,7 +45,7 @@ workflow-cases: ## run the recorded executions of AWS Step Functions in the fold
 ##@ Tests with other systems
 
 # These share two builds: the program with all features, and the tests. BINARY names another program with all features.
-# Most of them wait much of the time, so JOBS of them run at once, the longest first. So none has a bound on speed.
+# Most of them wait much of the time, so JOBS of them run at once, the longest first. Bounds on speed are in `bench-integrations`.
 JOBS ?= 3
 INTEGRATIONS := kubernetes-integration map-integration backup-integration alerts-integration mirror-integration docker-integration \
 	kafka-integration services-integration hosting-integration site-integration rabbitmq-integration graph-integration small-programs package-integration \

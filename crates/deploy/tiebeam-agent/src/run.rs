@@ -475,13 +475,16 @@ impl Drop for RunGuard {
         if tokio::runtime::Handle::try_current().is_err() {
             return;
         }
+        let instance = Arc::clone(&self.instance);
         let cleanup = self.cleanup.take();
         let held = (self.setup.take(), self.lease.take(), self.run_lock.take());
         drop(tiebeam_world::spawn("agent.kill", async move {
             OptionFuture::from(ended).await;
             // A process that hangs in the kernel after SIGKILL never runs its own code again. The removal of a
             // container goes on by itself.
-            let _ = timeout(CLEANUP_WAIT, OptionFuture::from(cleanup)).await;
+            if timeout(CLEANUP_WAIT, OptionFuture::from(cleanup)).await.is_err() {
+                tracing::warn!(%instance, waited = ?CLEANUP_WAIT, "instance's process or container still exists");
+            }
             drop(held);
         }));
     }

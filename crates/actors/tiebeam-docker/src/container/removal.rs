@@ -23,7 +23,7 @@ pub(super) struct Removal {
     /// Unset until the start has adopted the container or begins to create it. A start that fails earlier must leave a
     /// running container for the next attempt to adopt.
     is_due: bool,
-    /// Set while that request is under way.
+    /// Set while the engine creates the container.
     creation: Option<Creation>,
 }
 
