@@ -16,6 +16,8 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
+from slow_engine import slow_removals
+
 from harness.dev_cluster import DevCluster, dev_cluster
 from harness.paths import ROOT
 from harness.waiting import until
@@ -24,6 +26,9 @@ from harness.waiting import until
 PREFIX = f"services-test-{os.getpid()}"
 WEB, PEER, LOOP, STORE, FOREIGN = (f"{PREFIX}-{name}" for name in ["web", "peer", "loop", "store", "foreign"])
 NETWORK = VOLUME = PREFIX
+
+# Longer than the `stop_timeout` of 10 s, and the time that an edge then allows before it kills the container's actor.
+SLOW_REMOVAL_S = 25
 
 
 def docker(*arguments: str) -> str:
@@ -154,6 +159,12 @@ class Test:
         self.dev("start", "edge-1")
         await_that("only the new container is left", lambda: new != old and containers(WEB, "--all") == [new])
 
+    def deletion_waits_for_a_slow_engine(self) -> None:
+        print("\n## deletion waits for a slow engine", flush=True)
+        self.apply(WEB)
+        self.run("deploy", "delete", WEB)
+        expect("its deletion leaves no container", not containers(WEB, "--all"))
+
     def all(self) -> None:
         # With one edge, no instance moves, however long a restart takes.
         self.dev("stop", "edge-2")
@@ -183,8 +194,11 @@ def main() -> None:
     binary = str(Path(parser.parse_args().bin).resolve())
     name = os.environ.get("TIEBEAM_TEST_IMAGE") or sys.exit("error: no image; hint: run this through testbed/suites/services/test-image.sh")
     image = f"{name}:plain"
+    options = ["--allow-image", image]
     try:
-        with dev_cluster(binary, cores=1, edges=2, options=["--allow-image", image]) as cluster:
+        with slow_removals(SLOW_REMOVAL_S), dev_cluster(binary, cores=1, edges=1, options=options) as cluster:
+            Test(cluster, image).deletion_waits_for_a_slow_engine()
+        with dev_cluster(binary, cores=1, edges=2, options=options) as cluster:
             Test(cluster, image).all()
     finally:
         subprocess.run(["docker", "rm", "--force", *containers(PREFIX, "--all")], capture_output=True)

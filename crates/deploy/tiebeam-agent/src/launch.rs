@@ -28,7 +28,7 @@ pub(crate) struct Launch {
     pub(crate) usage: BoxStream<'static, Reading>,
     /// Shows whether the process of a program still exists.
     pub(crate) observer: Option<PortObserver>,
-    /// Once its actor has ended, this waits until its process or container is gone too.
+    /// Once its actor has ended, this waits until its process or container is gone too, or is given up.
     pub(crate) cleanup: Option<Cleanup>,
 }
 

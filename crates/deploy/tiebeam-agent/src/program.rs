@@ -20,7 +20,7 @@ use crate::host::Host;
 use crate::instance::Instance;
 use crate::launch::{self, Launch, ReadExitStatus, Started};
 use crate::program_setup::ProgramSetup;
-use crate::run::POLL_INTERVAL;
+use crate::run::{CLEANUP_WAIT, POLL_INTERVAL};
 use crate::usage::Reading;
 use crate::variables::Variables;
 
@@ -82,9 +82,15 @@ pub(crate) fn launch(
     Ok(Launch { start: Box::new(start), output, usage, observer: Some(observer), cleanup: Some(cleanup) })
 }
 
+/// Waits for a limited time, because a process that hangs in the kernel after SIGKILL never runs its own code again.
 async fn reaped(observer: PortObserver) {
-    while observer.status().os_pid.is_some() {
-        tiebeam_world::sleep(POLL_INTERVAL).await;
+    let reaped = async {
+        while observer.status().os_pid.is_some() {
+            tiebeam_world::sleep(POLL_INTERVAL).await;
+        }
+    };
+    if tiebeam_world::timeout(CLEANUP_WAIT, reaped).await.is_err() {
+        tracing::warn!(os_pid = observer.status().os_pid, waited = ?CLEANUP_WAIT, "a killed process still exists");
     }
 }
 

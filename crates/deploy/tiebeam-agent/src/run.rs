@@ -42,7 +42,7 @@ const READ_RETRY_PAUSE: Duration = Duration::from_millis(500);
 const DEREGISTRATION_WAIT: Duration = Duration::from_millis(500);
 
 /// The time beyond `stop_timeout` in which a port or a container kills its process and cleans up.
-const CLEANUP_WAIT: Duration = Duration::from_secs(5);
+pub(crate) const CLEANUP_WAIT: Duration = Duration::from_secs(5);
 
 const LEASE_WAIT: Duration = Duration::from_secs(5);
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -475,16 +475,11 @@ impl Drop for RunGuard {
         if tokio::runtime::Handle::try_current().is_err() {
             return;
         }
-        let instance = Arc::clone(&self.instance);
         let cleanup = self.cleanup.take();
         let held = (self.setup.take(), self.lease.take(), self.run_lock.take());
         drop(tiebeam_world::spawn("agent.kill", async move {
             OptionFuture::from(ended).await;
-            // A process that hangs in the kernel after SIGKILL never runs its own code again. The removal of a
-            // container goes on by itself.
-            if timeout(CLEANUP_WAIT, OptionFuture::from(cleanup)).await.is_err() {
-                tracing::warn!(%instance, waited = ?CLEANUP_WAIT, "instance's process or container still exists");
-            }
+            OptionFuture::from(cleanup).await;
             drop(held);
         }));
     }
