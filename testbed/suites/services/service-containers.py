@@ -196,7 +196,7 @@ def main() -> None:
     image = f"{name}:plain"
     options = ["--allow-image", image]
     try:
-        with slow_removals(SLOW_REMOVAL_S), dev_cluster(binary, cores=1, edges=1, options=options) as cluster:
+        with slow_removals(SLOW_REMOVAL_S), dev_cluster(binary, cores=1, edges=0, options=options) as cluster:
             Test(cluster, image).deletion_waits_for_a_slow_engine()
         with dev_cluster(binary, cores=1, edges=2, options=options) as cluster:
             Test(cluster, image).all()
