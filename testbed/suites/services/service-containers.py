@@ -12,6 +12,7 @@ import os
 import shlex
 import subprocess
 import sys
+import time
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -162,8 +163,13 @@ class Test:
     def deletion_waits_for_a_slow_engine(self) -> None:
         print("\n## deletion waits for a slow engine", flush=True)
         self.apply(WEB)
+
+        began = time.monotonic()
         self.run("deploy", "delete", WEB)
+        took_s = time.monotonic() - began
+
         expect("its deletion leaves no container", not containers(WEB, "--all"))
+        expect("the engine was slow", took_s >= SLOW_REMOVAL_S)
 
     def all(self) -> None:
         # With one edge, no instance moves, however long a restart takes.
