@@ -19,7 +19,9 @@ from harness.waiting import PATIENCE_S, until
 
 CORES = (1, 2, 3)
 BUSY_PARTITIONS = 3
-IDLE_PARTITIONS = 6
+# So many idle leaders of a core don't hibernate. Each core leads more than that.
+IDLE_LEADERS_MAX = 64
+IDLE_PARTITIONS = len(CORES) * (IDLE_LEADERS_MAX + 6)
 # With `meta`, the partitions of workflows, and the two topics of events.
 GROUPS = 1 + 16 + 2 + BUSY_PARTITIONS + IDLE_PARTITIONS
 
@@ -36,7 +38,7 @@ class IdleTopic:
         def hibernates(core: int) -> bool:
             metrics = self.nodes.http(core).text("/metrics")
             count = re.search(r'^tiebeam_log_replicas\{state="hibernating"\} (\d+)', metrics, re.MULTILINE)
-            return count is not None and int(count[1]) >= IDLE_PARTITIONS
+            return count is not None and int(count[1]) >= IDLE_PARTITIONS - IDLE_LEADERS_MAX
 
         until("the idle groups hibernate", lambda: all(hibernates(core) for core in self.nodes.serving))
 
@@ -47,7 +49,7 @@ class IdleTopic:
             self.written.add(value)
 
     def check(self) -> None:
-        records = self.nodes.require("GET", "/api/topics/idle/records?from=beginning&limit=1000")["records"]
+        records = self.nodes.require("GET", "/api/topics/idle/records?from=beginning&limit=10000")["records"]
         lost = self.written - {record["value"] for record in records}
         assert not lost, f"records of the idle topic are lost: {lost}"
 

@@ -27,6 +27,8 @@ TARGET_PARTITIONS = 4_000
 PATIENCE_S = 300
 # Longer than the period of any regular work on a partition.
 IDLE_S = 35
+# The node's own groups, and the idle leaders that don't hibernate.
+AWAKE_MAX = 20 + 64
 KILLED = "core-3"
 
 
@@ -39,6 +41,10 @@ class Node:
         """Returns the number of replicas in each state."""
         found = re.findall(r'^tiebeam_log_replicas\{state="(\w+)"\} (\d+)', self.http.text("/metrics"), re.M)
         return {state: int(count) for state, count in found}
+
+    def awake_replicas(self) -> int:
+        replicas = self.replicas()
+        return sum(replicas.values()) - replicas["hibernating"]
 
     def is_ready_with(self, replicas: int) -> bool:
         """Returns whether the node has at least so many replicas, and each knows a leader."""
@@ -78,7 +84,7 @@ def write_everywhere(nodes: list[Node], topics: dict[str, int]) -> None:
 
 def measure_idle(report: Report, state: str, nodes: list[Node]) -> None:
     """Reports the node that takes most."""
-    until("all partitions hibernate", lambda: all(sum(each.values()) - each["hibernating"] <= 20 for each in map(Node.replicas, nodes)))
+    until("the partitions hibernate", lambda: all(node.awake_replicas() <= AWAKE_MAX for node in nodes))
     before = [node.cpu_seconds() for node in nodes]
     time.sleep(IDLE_S)
     busy = max(node.cpu_seconds() - seconds for node, seconds in zip(nodes, before, strict=True))

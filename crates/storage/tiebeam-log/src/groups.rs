@@ -255,6 +255,12 @@ impl Groups {
         inner.open_replica(group, parts).await.map(Group::new)
     }
 
+    /// Sets how many idle leaders keep their Raft core instead of hibernating; the default is 64. Call it before any
+    /// group is idle, because the leaders that keep theirs already aren't counted.
+    pub fn limit_idle_leaders(&self, max: usize) {
+        self.inner.active.limit_idle_leaders(max);
+    }
+
     /// Sets, for each replica of this node, the nodes that are to hold its group. `holders` gets the group and the
     /// members that it was opened with; if it returns none, these members are to hold it. Returns the groups that this
     /// node leads and whose members differ from these nodes, for [`Groups::move_replicas`].

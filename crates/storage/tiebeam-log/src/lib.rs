@@ -11,7 +11,7 @@
 //! | [`Group::linearize`], [`Client::query`] | a read that reflects everything committed before it (read index) |
 //! | a [`Client`] of a program that isn't a node ([`ExternalTransport`]) | the same; any node forwards the requests ([`forward_requests`]) |
 //! | a group is idle for [`GroupConfig::rest_after`] | its replicas stop their timers and send no heartbeats until the next request |
-//! | it stays idle for as long again | each replica hibernates: it frees all but its state machine until the next request, which costs an election |
+//! | it stays idle for as long again | each replica hibernates: it frees all but its state machine until the next request, which costs an election if the leader hibernates; [a few leaders](Groups::limit_idle_leaders) of each node don't |
 //! | a Raft core panics | the replica is rebuilt from its log, at most 3 times a minute |
 //! | the disk of a replica fails | the replica stops for good and reports the reason in its status |
 //! | a replica meets an [`UnknownCommand`] | the same; it applies no later entry |

@@ -254,6 +254,8 @@ impl<S: StateMachine + Default> Cluster<S> {
         let starts = Starts::load(dir, disk, Incarnation(self.starts)).unwrap();
         let is_verified = starts.is_verified.subscribe();
         let groups = Groups::start_verified(id, Arc::new(wal), snapshots, self.mesh.of(id, Role::Core), starts);
+        // So one group is enough to test a leader that hibernates.
+        groups.limit_idle_leaders(0);
         self.mesh.heal(id);
         let group = groups.open(GROUP, &NODES, self.config.clone(), S::default).await.unwrap();
         let membership_task = spawn_membership_task(groups.clone());

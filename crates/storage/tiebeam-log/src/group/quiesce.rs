@@ -135,6 +135,11 @@ impl Replica {
         let _ = self.activity.subscribe().wait_for(Activity::is_quiesced).await;
     }
 
+    pub(super) async fn until_resumed(&self) {
+        // The sender lives as long as `self`.
+        let _ = self.activity.subscribe().wait_for(|activity| !activity.is_quiesced()).await;
+    }
+
     /// Resumes if the lost `node` is the leader: nobody else would notice.
     pub(crate) fn on_node_lost(&self, node: NodeId) {
         if self.last_membership.borrow().get_node(&node.0).is_some() {

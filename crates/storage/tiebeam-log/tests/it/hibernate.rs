@@ -84,6 +84,43 @@ async fn command_is_appended_in_the_term_that_ends_a_hibernation() {
     assert_eq!(appended.term.0, cluster.nodes[&leader].groups.status()[0].term);
 }
 
+/// Fails if each request to a rarely used group costs an election, or if the leader doesn't give its place back.
+#[tokio::test]
+async fn idle_leader_keeps_its_term_while_its_node_has_room() {
+    let (cluster, leader) = hibernating_cluster().await;
+    let node = &cluster.nodes[&leader];
+    node.groups.limit_idle_leaders(1);
+    let term = node.group.wait_until_leader().await;
+
+    for value in 2..5 {
+        until_hibernating(&cluster, &all_but(leader)).await;
+        tiebeam_world::sleep(Duration::from_millis(200)).await;
+        node.group.propose(command(value)).await.unwrap();
+        cluster.settled().await;
+    }
+
+    assert_eq!(node.groups.status()[0].term, term.0);
+    assert_eq!(states(&cluster), [[1, 2, 3, 4]; 3]);
+}
+
+/// Fails if the memory of idle leaders grows with their number.
+#[tokio::test]
+async fn idle_leaders_beyond_the_limit_hibernate() {
+    let (cluster, node) = hibernating_cluster().await;
+    let groups = &cluster.nodes[&node].groups;
+    groups.limit_idle_leaders(2);
+
+    for id in (100..105).map(GroupId) {
+        let group = groups.open(id, &[node], config(), Journal::default).await.unwrap();
+        group.wait_until_leader().await;
+    }
+
+    let replicas = || ["active", "quiesced", "hibernating"].map(|state| count(&cluster, node, state));
+    UNLIMITED.until_true("all but two leaders hibernate", || replicas() == [0, 2, 4]).await;
+    tiebeam_world::sleep(Duration::from_millis(300)).await;
+    assert_eq!(replicas(), [0, 2, 4]);
+}
+
 /// Fails if an idle time ends the term in which a workflow runs a long step, or a consumer holds its state.
 #[tokio::test]
 async fn leader_keeps_a_term_whose_end_is_awaited() {

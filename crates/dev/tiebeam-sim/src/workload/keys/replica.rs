@@ -42,6 +42,8 @@ async fn open(
     let is_stored = wal.groups().contains(&GroupId::META);
     let cluster = Arc::new(node_ctx.cluster.clone());
     let groups = Groups::start_verified(node_ctx.node(), Arc::new(wal), snapshots, cluster, starts);
+    // Whole nodes have few groups, so their leaders only quiesce. Here they hibernate too.
+    groups.limit_idle_leaders(0);
 
     // Few entries are kept, so that replicas that were down for a while need a snapshot.
     let config = GroupConfig {
