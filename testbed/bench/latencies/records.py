@@ -31,10 +31,10 @@ HIBERNATION_S = 13
 CROWD_PARTITIONS = 240
 
 
-def publisher(connection: Connection, values: list[str], partition: int = 0, topic: str = TOPIC) -> Caller:
+def publisher(connection: Connection, values: list[str], partition: int = 0) -> Caller:
     """Returns a caller that publishes the values in one request."""
     body = json.dumps({"records": [{"partition": partition, "value": value} for value in values]})
-    return functools.partial(connection.fetch, "POST", f"/api/topics/{topic}/records", body.encode())
+    return functools.partial(connection.fetch, "POST", RECORDS, body.encode())
 
 
 def random_values(total_bytes: int) -> list[str]:
@@ -103,22 +103,18 @@ def measure_large_batches(trial: Trial) -> None:
 
 
 def measure_waking(trial: Trial) -> None:
-    """Publishes to idle partitions, one after the other: first to a few, then to some whose leaders hibernate."""
+    """Publishes to idle partitions, one after the other; and again after many others have made their leaders hibernate."""
     cluster = Cluster(trial)
+    leaders = cluster.create_topic(TOPIC, partitions=9)
     bound_ms = 2 * trial.machines.delays.commit_ms
 
-    def publish_after_idling(topic: str) -> float:
-        leaders = cluster.create_topic(topic, partitions=9)
+    def publish_to_each() -> list[float]:
+        return [time_ms(publisher(cluster.connect(leader), [VALUE], partition)) for partition, leader in enumerate(leaders)]
 
-        def publish_to_each() -> list[float]:
-            return [time_ms(publisher(cluster.connect(leader), [VALUE], partition, topic)) for partition, leader in enumerate(leaders)]
-
-        publish_to_each()
-        time.sleep(HIBERNATION_S)
-        return statistics.median(publish_to_each())
-
-    trial.add("record_publish_after_idle", "ms", publish_after_idling(TOPIC), bound_ms)
+    publish_to_each()
+    time.sleep(HIBERNATION_S)
+    trial.add("record_publish_after_idle", "ms", statistics.median(publish_to_each()), bound_ms)
 
     cluster.create_topic("crowd", partitions=CROWD_PARTITIONS)
-    time.sleep(HIBERNATION_S)
-    trial.add("record_publish_after_idle_among_many", "ms", publish_after_idling("late"), bound_ms)
+    time.sleep(2 * HIBERNATION_S)
+    trial.add("record_publish_after_idle_among_many", "ms", statistics.median(publish_to_each()), bound_ms)

@@ -2,21 +2,15 @@
 //!
 //! Each of these takes a turn that ends when another node has answered. So a busy node does them more slowly. Without
 //! that, thousands would run at once after a failure, time out together, and begin again.
-//!
-//! The idle leaders that keep their Raft core are limited too, because each core takes memory.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use tiebeam_world::lock;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit};
 
 /// While a node has more active replicas, its groups quiesce as soon as they are idle.
 const ACTIVE_MAX: usize = 128;
-
-/// The maximum number of idle leaders that keep their Raft core. Any other hibernates, and needs an election to wake.
-const IDLE_LEADERS_MAX: usize = 64;
 
 /// The maximum number of replicas that were opened and have no leader yet.
 const STARTING_MAX: usize = 64;
@@ -37,7 +31,6 @@ const MERGES_MAX: usize = 1;
 #[derive(Debug)]
 pub(crate) struct ActiveReplicas {
     count: AtomicUsize,
-    idle_leaders: Mutex<Arc<Semaphore>>,
     starting: Arc<Semaphore>,
     waking: Semaphore,
     campaigns: Semaphore,
@@ -52,7 +45,6 @@ impl Default for ActiveReplicas {
     fn default() -> Self {
         Self {
             count: AtomicUsize::new(0),
-            idle_leaders: Mutex::new(Arc::new(Semaphore::new(IDLE_LEADERS_MAX))),
             starting: Arc::new(Semaphore::new(STARTING_MAX)),
             waking: Semaphore::new(WAKING_MAX),
             campaigns: Semaphore::new(CAMPAIGNS_MAX),
@@ -70,17 +62,6 @@ impl ActiveReplicas {
 
     pub(crate) fn are_many(&self) -> bool {
         self.count.load(Ordering::Relaxed) > ACTIVE_MAX
-    }
-
-    /// Returns the right of an idle leader to keep its core, unless the node has enough of them.
-    pub(crate) fn place_for_idle_leader(&self) -> Option<OwnedSemaphorePermit> {
-        let places = Arc::clone(&lock(&self.idle_leaders));
-        places.try_acquire_owned().ok()
-    }
-
-    pub(crate) fn limit_idle_leaders(&self, max: usize) {
-        let places = Semaphore::new(max.min(Semaphore::MAX_PERMITS));
-        *lock(&self.idle_leaders) = Arc::new(places);
     }
 
     pub(crate) async fn turn_for_large_merge(&self) -> SemaphorePermit<'_> {

@@ -37,6 +37,7 @@ use crate::config::{GROUPS_MAX, GroupConfig};
 use crate::elections::Elections;
 use crate::group::{ChangeError, Group, GroupStatus, Holders, OpenError, Parts, Recovery, Refusal, Replica};
 use crate::heartbeats::{HeartbeatAnswers, HeartbeatBatcher, PendingReads};
+use crate::idle_leaders::IdleLeaders;
 use crate::message::{Kind, WIRE_VERSION, open_envelope, peek_envelope};
 use crate::network::EarlyAppends;
 use crate::placement_rules::PlacementRules;
@@ -90,6 +91,7 @@ struct Inner {
     /// The time from proposal to application of entries proposed here, in seconds.
     committed: Arc<Histogram>,
     active: Arc<ActiveReplicas>,
+    idle_leaders: Arc<IdleLeaders>,
     rules: Arc<PlacementRules>,
     elections: Arc<Elections>,
     /// None if the disk isn't verified.
@@ -167,6 +169,7 @@ impl Groups {
             early_appends: Arc::default(),
             committed: Arc::new(Histogram::seconds()),
             active: Arc::default(),
+            idle_leaders: Arc::default(),
             rules: Arc::default(),
             elections: Arc::default(),
             transport: Arc::clone(&transport),
@@ -246,6 +249,7 @@ impl Groups {
             early_appends: Arc::clone(&inner.early_appends),
             committed: Arc::clone(&inner.committed),
             active: Arc::clone(&inner.active),
+            idle_leaders: Arc::clone(&inner.idle_leaders),
             rules: Arc::clone(&inner.rules),
             elections: Arc::clone(&inner.elections),
             starts: inner.starts.clone(),
@@ -255,10 +259,9 @@ impl Groups {
         inner.open_replica(group, parts).await.map(Group::new)
     }
 
-    /// Sets how many idle leaders keep their Raft core instead of hibernating; the default is 64. Call it before any
-    /// group is idle, because the leaders that keep theirs already aren't counted.
+    /// Sets how many idle leaders keep their Raft core instead of hibernating: those that were used last. Default 64.
     pub fn limit_idle_leaders(&self, max: usize) {
-        self.inner.active.limit_idle_leaders(max);
+        self.inner.idle_leaders.set_max(max);
     }
 
     /// Sets, for each replica of this node, the nodes that are to hold its group. `holders` gets the group and the

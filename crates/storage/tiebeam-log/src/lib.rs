@@ -64,6 +64,7 @@ mod golden;
 mod group;
 mod groups;
 mod heartbeats;
+mod idle_leaders;
 mod lag;
 mod message;
 mod network;

@@ -5,7 +5,7 @@
 //! machine. The next request that needs the core starts a new one from the log.
 //!
 //! To Raft this is a restart in which nothing was lost. So a leader needs a [new term](super::reelection) afterwards.
-//! That makes the request slow, so a limited number of a node's idle leaders keep their cores.
+//! That makes the request slow, so [some idle leaders](crate::idle_leaders) keep their cores.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -190,18 +190,19 @@ impl Replica {
             let before = self.idle_state();
             tiebeam_world::sleep(after).await;
 
-            let is_idle_leader = before.is_some_and(|state| state.leader == self.parts.node);
-            if is_idle_leader && let Some(_place) = self.parts.active.place_for_idle_leader() {
-                tracing::debug!(group = %self.id, "idle leader keeps its core, because the node has room for it");
-                self.until_resumed().await;
-                continue;
+            let Some(state) = before.filter(|_| self.slot.is_unused()) else { continue };
+            if state.leader == self.parts.node {
+                tracing::debug!(group = %self.id, "idle leader keeps its core until later ones need its place");
+                tokio::select! {
+                    biased;
+                    () = self.until_resumed() => continue,
+                    () = self.parts.idle_leaders.until_displaced() => {}
+                }
             }
 
             // The next core counts every entry of the log as durable, and wouldn't learn of a snapshot that is under
             // way.
-            if let Some(state) = before
-                && !self.shared.snapshots.is_building()
-                && !self.slot.is_used()
+            if !self.shared.snapshots.is_building()
                 && wait_until_flushed(&self.parts.log).await
                 && self.is_quiesced()
                 && self.idle_state() == before

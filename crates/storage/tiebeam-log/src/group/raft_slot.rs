@@ -68,7 +68,7 @@ impl RaftSlot {
         matches!(*self.state.borrow(), State::Hibernating)
     }
 
-    pub(super) fn is_used(&self) -> bool {
+    fn is_used(&self) -> bool {
         self.is_used.load(Ordering::Relaxed)
     }
 
@@ -78,8 +78,16 @@ impl RaftSlot {
 
     /// Empties the slot unless the core is or was used; returns whether it did.
     pub(super) fn hibernate(&self) -> bool {
-        let is_unused = |raft: &Arc<Raft>| Arc::strong_count(raft) == 1 && !self.is_used();
-        self.replace_if(State::Hibernating, |state| matches!(state, State::Running(raft) if is_unused(raft)))
+        self.replace_if(State::Hibernating, |state| self.has_unused_core(state))
+    }
+
+    /// Returns whether the core runs, and neither is nor was used.
+    pub(super) fn is_unused(&self) -> bool {
+        self.has_unused_core(&self.state.borrow())
+    }
+
+    fn has_unused_core(&self, state: &State) -> bool {
+        matches!(state, State::Running(raft) if Arc::strong_count(raft) == 1) && !self.is_used()
     }
 
     pub(super) async fn until_wanted(&self) {

@@ -46,6 +46,7 @@ use crate::group::sequencer::Sequencer;
 use crate::group::status::{GroupStatus, Holders, Leadership, Term};
 use crate::group::timers::ElectionTimer;
 use crate::heartbeats::PendingReads;
+use crate::idle_leaders::IdleLeaders;
 use crate::lag::CommitHistory;
 use crate::message::COMMAND_BYTES_MAX;
 use crate::network::EarlyAppends;
@@ -97,6 +98,8 @@ pub(crate) struct Parts {
     pub(crate) committed: Arc<Histogram>,
     /// Limits how many replicas of the node start, wake and campaign at once.
     pub(crate) active: Arc<ActiveReplicas>,
+    /// Limits how many idle leaders of the node keep their core.
+    pub(crate) idle_leaders: Arc<IdleLeaders>,
     pub(crate) rules: Arc<PlacementRules>,
     /// Collects the groups whose leadership has passed to this node.
     pub(crate) elections: Arc<Elections>,

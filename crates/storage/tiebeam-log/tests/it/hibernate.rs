@@ -84,7 +84,7 @@ async fn command_is_appended_in_the_term_that_ends_a_hibernation() {
     assert_eq!(appended.term.0, cluster.nodes[&leader].groups.status()[0].term);
 }
 
-/// Fails if each request to a rarely used group costs an election, or if the leader doesn't give its place back.
+/// Fails if each request to a rarely used group costs an election.
 #[tokio::test]
 async fn idle_leader_keeps_its_term_while_its_node_has_room() {
     let (cluster, leader) = hibernating_cluster().await;
@@ -103,22 +103,28 @@ async fn idle_leader_keeps_its_term_while_its_node_has_room() {
     assert_eq!(states(&cluster), [[1, 2, 3, 4]; 3]);
 }
 
-/// Fails if the memory of idle leaders grows with their number.
+/// Fails if the memory of idle leaders grows with their number, or if groups that nobody uses keep the places.
 #[tokio::test]
-async fn idle_leaders_beyond_the_limit_hibernate() {
+async fn only_the_leaders_that_were_used_last_keep_their_terms() {
     let (cluster, node) = hibernating_cluster().await;
     let groups = &cluster.nodes[&node].groups;
     groups.limit_idle_leaders(2);
 
+    let mut opened = Vec::new();
     for id in (100..105).map(GroupId) {
         let group = groups.open(id, &[node], config(), Journal::default).await.unwrap();
-        group.wait_until_leader().await;
+        let term = group.wait_until_leader().await;
+        opened.push((group, term));
+        UNLIMITED.until_true("the group quiesces", || count(&cluster, node, "active") == 0).await;
+        tiebeam_world::sleep(Duration::from_millis(200)).await;
     }
+    UNLIMITED.until_true("all but two leaders hibernate", || count(&cluster, node, "quiesced") == 2).await;
 
-    let replicas = || ["active", "quiesced", "hibernating"].map(|state| count(&cluster, node, state));
-    UNLIMITED.until_true("all but two leaders hibernate", || replicas() == [0, 2, 4]).await;
-    tiebeam_world::sleep(Duration::from_millis(300)).await;
-    assert_eq!(replicas(), [0, 2, 4]);
+    let mut has_kept_term = Vec::new();
+    for (group, term) in opened.iter().rev() {
+        has_kept_term.push(group.wait_until_leader().await == *term);
+    }
+    assert_eq!(has_kept_term, [true, true, false, false, false]);
 }
 
 /// Fails if an idle time ends the term in which a workflow runs a long step, or a consumer holds its state.
