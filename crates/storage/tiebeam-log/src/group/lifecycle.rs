@@ -191,7 +191,8 @@ impl Replica {
             tiebeam_world::sleep(after).await;
 
             let Some(state) = before.filter(|_| self.slot.is_unused()) else { continue };
-            if state.leader == self.parts.node {
+            // For an absent member, the core would read and encode the missing entries again every second.
+            if state.leader == self.parts.node && !self.has_absent_members() {
                 tracing::debug!(group = %self.id, "idle leader keeps its core until later ones need its place");
                 tokio::select! {
                     biased;

@@ -130,6 +130,11 @@ impl Replica {
         matches!(&*self.activity.borrow(), Activity::Quiesced { absent } if absent.contains(&node))
     }
 
+    /// Returns whether this leader has quiesced without the answer of some member.
+    pub(super) fn has_absent_members(&self) -> bool {
+        matches!(&*self.activity.borrow(), Activity::Quiesced { absent } if !absent.is_empty())
+    }
+
     pub(super) async fn until_quiesced(&self) {
         // The sender lives as long as `self`.
         let _ = self.activity.subscribe().wait_for(Activity::is_quiesced).await;

@@ -127,6 +127,18 @@ async fn only_the_leaders_that_were_used_last_keep_their_terms() {
     assert_eq!(has_kept_term, [true, true, false, false, false]);
 }
 
+/// Fails if an idle leader keeps its core, which would try for ever to send the entry.
+#[tokio::test]
+async fn leader_hibernates_while_a_follower_is_absent_although_its_node_has_room() {
+    let (mut cluster, leader) = hibernating_cluster().await;
+    cluster.nodes[&leader].groups.limit_idle_leaders(1);
+    cluster.stop_node(all_but(leader)[0]).await;
+
+    cluster.nodes[&leader].group.propose(command(2)).await.unwrap();
+
+    until_hibernating(&cluster, &[leader]).await;
+}
+
 /// Fails if an idle time ends the term in which a workflow runs a long step, or a consumer holds its state.
 #[tokio::test]
 async fn leader_keeps_a_term_whose_end_is_awaited() {
