@@ -11,7 +11,6 @@ import re
 import signal
 import time
 from concurrent.futures import ThreadPoolExecutor
-from urllib.parse import quote
 
 from harness.command import Command
 from harness.core_nodes import CoreNodes, core_nodes
@@ -21,22 +20,19 @@ from harness.waiting import PATIENCE_S, until
 CORES = (1, 2, 3)
 BUSY_PARTITIONS = 3
 # So many idle leaders of a core don't hibernate. Each core leads more than that.
-IDLE_LEADERS_MAX = 512
-IDLE_TOPICS = ("idle-1", "idle-2")
-TOPIC_PARTITIONS = 780
-IDLE_PARTITIONS = len(IDLE_TOPICS) * TOPIC_PARTITIONS
+IDLE_LEADERS_MAX = 64
+IDLE_PARTITIONS = len(CORES) * (IDLE_LEADERS_MAX + 6)
 # With `meta`, the partitions of workflows, and the two topics of events.
 GROUPS = 1 + 16 + 2 + BUSY_PARTITIONS + IDLE_PARTITIONS
 
 
-class IdleTopics:
-    """Topics that are written so rarely that their groups hibernate in between."""
+class IdleTopic:
+    """A topic that is written so rarely that its groups hibernate in between."""
 
     def __init__(self, nodes: CoreNodes) -> None:
         self.nodes = nodes
-        self.rounds = 0
-        for topic in IDLE_TOPICS:
-            nodes.require("PUT", f"/api/topics/{topic}", {"partitions": TOPIC_PARTITIONS})
+        self.written: set[str] = set()
+        nodes.require("PUT", "/api/topics/idle", {"partitions": IDLE_PARTITIONS})
 
     def wait_for_hibernation(self) -> None:
         def hibernates(core: int) -> bool:
@@ -47,27 +43,15 @@ class IdleTopics:
         until("the idle groups hibernate", lambda: all(hibernates(core) for core in self.nodes.serving))
 
     def write(self) -> None:
-        value = str(self.rounds)
-        records = [{"partition": partition, "value": value} for partition in range(TOPIC_PARTITIONS)]
-        for topic in IDLE_TOPICS:
-            self.nodes.require("POST", f"/api/topics/{topic}/records", {"records": records})
-        self.rounds += 1
+        for partition in range(IDLE_PARTITIONS):
+            value = str(len(self.written))
+            self.nodes.require("POST", "/api/topics/idle/records", {"records": [{"partition": partition, "value": value}]})
+            self.written.add(value)
 
     def check(self) -> None:
-        written = {(partition, str(number)) for partition in range(TOPIC_PARTITIONS) for number in range(self.rounds)}
-        for topic in IDLE_TOPICS:
-            lost = written - self.read(topic)
-            assert not lost, f"records of {topic} are lost: {lost}"
-
-    def read(self, topic: str) -> set[tuple[int, str]]:
-        found: set[tuple[int, str]] = set()
-        position = "beginning"
-        while True:
-            page = self.nodes.require("GET", f"/api/topics/{topic}/records?from={quote(position)}&limit=10000")
-            if not page["records"]:
-                return found
-            found |= {(record["partition"], record["value"]) for record in page["records"]}
-            position = page["next"]
+        records = self.nodes.require("GET", "/api/topics/idle/records?from=beginning&limit=10000")["records"]
+        lost = self.written - {record["value"] for record in records}
+        assert not lost, f"records of the idle topic are lost: {lost}"
 
 
 def replace(nodes: CoreNodes, cores: tuple[int, ...], program: str) -> None:
@@ -88,7 +72,7 @@ def hand_over(nodes: CoreNodes, leader: int, successor: int) -> None:
     until(f"core {successor} leads all groups", successor_leads_all)
 
 
-def elect_across_programs(nodes: CoreNodes, idle: IdleTopics, program: str) -> None:
+def elect_across_programs(nodes: CoreNodes, idle: IdleTopic, program: str) -> None:
     """Kills core 1, which runs `program` as core 2 does. Each election then needs the votes of both programs."""
     idle.wait_for_hibernation()
     nodes.stop(1, by=signal.SIGKILL)
@@ -112,7 +96,7 @@ def replicas_are_equal(nodes: CoreNodes) -> bool:
 def upgrade(nodes: CoreNodes, old: str, new: str) -> None:
     nodes.start(*CORES, program=old)
     ledger = Ledger(nodes, partitions=BUSY_PARTITIONS)
-    idle = IdleTopics(nodes)
+    idle = IdleTopic(nodes)
     status, view = nodes.ask(1, "GET", "/api/upgrade")
     # A release that lacks this route has version 2.
     old_version = view["version"] if status == 200 else 2

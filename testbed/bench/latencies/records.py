@@ -27,9 +27,8 @@ LARGE_BATCH_BYTES = 950_000
 LARGE_BATCH_PAUSE_MS = 100
 # An idle partition quiesces after 5 s, and hibernates after 5 s more.
 HIBERNATION_S = 13
-# With so many idle partitions, each core leads more than the 512 that it keeps from hibernating.
-CROWD_TOPICS = 2
-CROWD_PARTITIONS = 810
+# With so many idle partitions, each core leads more than the 64 that it keeps from hibernating.
+CROWD_PARTITIONS = 240
 
 
 def publisher(connection: Connection, values: list[str], partition: int = 0) -> Caller:
@@ -116,7 +115,6 @@ def measure_waking(trial: Trial) -> None:
     time.sleep(HIBERNATION_S)
     trial.add("record_publish_after_idle", "ms", statistics.median(publish_to_each()), bound_ms)
 
-    for number in range(CROWD_TOPICS):
-        cluster.create_topic(f"crowd-{number}", partitions=CROWD_PARTITIONS)
+    cluster.create_topic("crowd", partitions=CROWD_PARTITIONS)
     time.sleep(2 * HIBERNATION_S)
     trial.add("record_publish_after_idle_among_many", "ms", statistics.median(publish_to_each()), bound_ms)

@@ -28,7 +28,7 @@ PATIENCE_S = 300
 # Longer than the period of any regular work on a partition.
 IDLE_S = 35
 # The node's own groups, and the idle leaders that don't hibernate.
-AWAKE_MAX = 20 + 512
+AWAKE_MAX = 20 + 64
 KILLED = "core-3"
 
 

@@ -60,7 +60,7 @@ pub struct GroupConfig {
     pub founding: Founding,
     /// How long a group must be idle until its replicas quiesce: they send no heartbeats until the next request. If the
     /// leader's node is lost meanwhile, the election starts one heartbeat later than usual. After as long again they
-    /// hibernate, which frees most of their memory. Up to 512 leaders of a node don't; for any other, the next request
+    /// hibernate, which frees most of their memory. Up to 64 leaders of a node don't; for any other, the next request
     /// costs an election. While a node has many active replicas, its groups quiesce sooner. None: they never quiesce.
     /// Default 5 s.
     pub rest_after: Option<Duration>,

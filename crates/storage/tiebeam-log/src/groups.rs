@@ -259,7 +259,7 @@ impl Groups {
         inner.open_replica(group, parts).await.map(Group::new)
     }
 
-    /// Sets how many idle leaders keep their Raft core instead of hibernating: those that were used last. Default 512.
+    /// Sets how many idle leaders keep their Raft core instead of hibernating: those that were used last. Default 64.
     pub fn limit_idle_leaders(&self, max: usize) {
         self.inner.idle_leaders.set_max(max);
     }

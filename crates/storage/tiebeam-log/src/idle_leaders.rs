@@ -10,8 +10,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use tiebeam_world::lock;
 use tokio::sync::oneshot;
 
-/// Enough for the largest topic on two cores. The core of an idle leader takes about 100 kB.
-const DEFAULT_MAX: usize = 512;
+/// The core of an idle leader takes about 100 kB.
+const DEFAULT_MAX: usize = 64;
 
 #[derive(Debug)]
 pub(crate) struct IdleLeaders {
