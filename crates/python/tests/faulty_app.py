@@ -2,6 +2,7 @@
 
 import asyncio
 import os
+import socket
 import time
 from dataclasses import dataclass
 from pathlib import Path
@@ -44,6 +45,15 @@ def gated(name: str) -> str:
     return VERSION
 
 
+def share_sockets(name: str) -> str:
+    """Send the program's sockets to the test, so that its connection outlasts it."""
+    sockets = [int(link.name) for link in Path("/dev/fd").iterdir() if link.is_socket()]
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as sender:
+        sender.connect(f"{os.environ['TRACES']}/sockets")
+        socket.send_fds(sender, [b"sockets"], sockets)
+    return gated(name)
+
+
 async def version() -> str:
     if HANGS_IN == "async step":
         time.sleep(3600)
@@ -74,6 +84,12 @@ async def waits(wf: Wf) -> int:
 @app.workflow
 async def deadly(wf: Wf, name: str) -> None:
     await wf.call(gated, name)
+    os._exit(7)
+
+
+@app.workflow
+async def deadly_with_open_connection(wf: Wf, name: str) -> None:
+    await wf.call(share_sockets, name)
     os._exit(7)
 
 

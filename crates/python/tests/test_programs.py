@@ -5,12 +5,13 @@ import json
 import os
 import shutil
 import signal
+import socket
 import urllib.error
 import urllib.request
 
 import pytest
 from conftest import SOURCES, TESTS, Node, wait_until
-from faulty_app import Counter, buggy, deadly, quick, two_steps, waits
+from faulty_app import Counter, buggy, deadly, deadly_with_open_connection, quick, two_steps, waits
 
 import tiebeam
 
@@ -229,6 +230,15 @@ def test_workflow_that_crashes_its_program_repeats_no_step_and_is_stuck_in_the_e
             client.run(deadly, "d", timeout=90)
         assert len(traces.attempts("d")) == 1
         assert client.run(quick, 0) == "1"
+
+
+def test_finished_step_is_not_repeated_if_the_program_ends_before_its_connection(node, client, traces):
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as holder, deployed(node, traces.folder):
+        holder.bind(f"{traces.folder}/sockets")
+        traces.open_gate("e")
+        with pytest.raises(tiebeam.WorkflowFailed, match="is stuck"):
+            client.run(deadly_with_open_connection, "e", timeout=90)
+        assert len(traces.attempts("e")) == 1
 
 
 def test_workflows_that_wait_behind_deadly_ones_are_not_blamed(node, client, traces):

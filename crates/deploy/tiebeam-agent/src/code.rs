@@ -6,18 +6,22 @@ use std::time::Duration;
 use tiebeam_actor::{Addr, ExitReason};
 use tiebeam_ports::{Port, PortConfig};
 use tiebeam_sdk_host::{ADDRESS_VARIABLE, Listener, Session, SessionEnd};
-use tiebeam_world::{TaskGuard, timeout};
+use tiebeam_world::timeout;
 
 use crate::instance::Instance;
 
 /// How long a program that has lost its connection gets to exit. Its status says more than that loss.
 const EXIT_WAIT: Duration = Duration::from_secs(2);
 
-/// The session of a program that runs.
+/// The session of a program that runs. Dropping this disconnects the program.
 pub(crate) struct OfferedCode {
     pub(crate) session: Arc<Session>,
-    /// Serves the session, and stops the program if that fails.
-    _serving: TaskGuard,
+}
+
+impl Drop for OfferedCode {
+    fn drop(&mut self) {
+        self.session.disconnect();
+    }
 }
 
 /// Tells the program where to connect.
@@ -61,7 +65,9 @@ pub(crate) async fn offer(
             drop(port.stop(failure(&end)).await);
         }
     };
-    Ok(OfferedCode { session, _serving: tiebeam_world::spawn("agent.code", serve).into_guard() })
+    // The task outlives the program for a moment, in which the steps that the program has finished are recorded.
+    drop(tiebeam_world::spawn("agent.code", serve));
+    Ok(OfferedCode { session })
 }
 
 fn early_exit(reason: ExitReason) -> ExitReason {

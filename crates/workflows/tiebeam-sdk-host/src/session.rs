@@ -114,6 +114,11 @@ impl Session {
         self.end(SessionEnd::Stopped);
     }
 
+    /// Ends the connection, and leaves it to [`Session::serve`] to record the last outcomes and to withdraw the code.
+    pub fn disconnect(&self) {
+        self.connection.end(SessionEnd::Closed);
+    }
+
     pub(crate) fn end(&self, reason: SessionEnd) {
         self.connection.end(reason);
         self.end_hosts();
