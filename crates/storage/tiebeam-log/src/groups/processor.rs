@@ -162,7 +162,10 @@ mod tests {
 
         let new = NODES.into_iter().rfind(|node| *node != old).unwrap();
         delay_timers(&cluster.nodes[&new].groups, 1);
-        starved.inner.give_way_if_starved().await;
+        // As after each timer. The first time, the leader may not have that follower's first answer yet.
+        while cluster.leader().await == old {
+            starved.inner.give_way_if_starved().await;
+        }
         assert_eq!((starved.starvation(), cluster.leader().await), (Some(Duration::from_millis(300)), new));
 
         delay_timers(starved, 1);
