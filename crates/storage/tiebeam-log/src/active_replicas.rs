@@ -1,4 +1,4 @@
-//! Limits how many replicas of a node start, wake and campaign at the same time.
+//! Limits how many replicas of a node start, wake, check their leader and campaign at the same time.
 //!
 //! Each of these takes a turn that ends when another node has answered. So a busy node does them more slowly. Without
 //! that, thousands would run at once after a failure, time out together, and begin again.
@@ -20,6 +20,9 @@ pub(crate) const STARTING_TIME_MAX: Duration = Duration::from_secs(1);
 /// The maximum number of replicas that wake their groups at the same time.
 const WAKING_MAX: usize = 16;
 
+/// The maximum number of quiesced followers that ask at the same time whether their leader is available.
+const LEADER_CHECKS_MAX: usize = 8;
+
 /// The maximum number of replicas that campaign at the same time.
 const CAMPAIGNS_MAX: usize = 16;
 
@@ -33,6 +36,7 @@ pub(crate) struct ActiveReplicas {
     count: AtomicUsize,
     starting: Arc<Semaphore>,
     waking: Semaphore,
+    leader_checks: Semaphore,
     campaigns: Semaphore,
     merge_steps: Semaphore,
     large_merges: Semaphore,
@@ -47,6 +51,7 @@ impl Default for ActiveReplicas {
             count: AtomicUsize::new(0),
             starting: Arc::new(Semaphore::new(STARTING_MAX)),
             waking: Semaphore::new(WAKING_MAX),
+            leader_checks: Semaphore::new(LEADER_CHECKS_MAX),
             campaigns: Semaphore::new(CAMPAIGNS_MAX),
             merge_steps: Semaphore::new(MERGES_MAX),
             large_merges: Semaphore::new(MERGES_MAX),
@@ -74,6 +79,10 @@ impl ActiveReplicas {
 
     pub(crate) async fn turn_to_wake(&self) -> SemaphorePermit<'_> {
         self.waking.acquire().await.expect("the semaphore is never closed")
+    }
+
+    pub(crate) fn try_turn_to_check_leader(&self) -> Option<SemaphorePermit<'_>> {
+        self.leader_checks.try_acquire().ok()
     }
 
     pub(crate) async fn turn_to_campaign(&self) -> SemaphorePermit<'_> {

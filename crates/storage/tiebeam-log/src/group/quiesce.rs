@@ -97,10 +97,7 @@ impl Replica {
         }
 
         if let Some(leader) = self.leadership().leader.filter(|leader| *leader != self.parts.node) {
-            // If it resumed in any case, it would start an election while the leader waits for its turn.
-            if self.ask(leader, Kind::IsAvailable, &[]).await != Some(true) {
-                self.wake("a request has arrived, and the leader isn't available");
-            }
+            self.wake_unless_available(leader).await;
             return Err(self.not_leader(Some(leader.0)));
         }
 
@@ -114,6 +111,21 @@ impl Replica {
             _ = leadership.wait_for(|now| now.stopped.is_some()) => {}
         }
         Ok(())
+    }
+
+    /// Resumes if `leader` can't serve a request. If this follower resumed in any case, it would start an election while
+    /// the leader waits for its turn.
+    async fn wake_unless_available(&self, leader: NodeId) {
+        // Thousands of questions would delay each other and the votes, until working leaders seem lost. A request that
+        // the leader doesn't serve comes back.
+        let Some(_turn) = self.parts.active.try_turn_to_check_leader() else {
+            tracing::debug!(group = %self.id, %leader, "leader is named unchecked, because other checks are under way");
+            return;
+        };
+
+        if self.ask(leader, Kind::IsAvailable, &[]).await != Some(true) {
+            self.wake("a request has arrived, and the leader isn't available");
+        }
     }
 
     /// Resumes if this replica is quiesced, because the leader is active.

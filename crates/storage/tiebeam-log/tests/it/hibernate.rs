@@ -199,6 +199,23 @@ async fn hibernating_group_replaces_a_lost_leader_and_hibernates_without_it() {
     until_hibernating(&cluster, &NODES).await;
 }
 
+/// Fails if each request to a follower costs a question to the leader, which votes would have to wait behind.
+#[tokio::test]
+async fn follower_names_its_leader_to_many_requests_after_a_few_questions() {
+    let (cluster, leader) = hibernating_cluster().await;
+    let follower = &cluster.nodes[&all_but(leader)[0]].group;
+    cluster.mesh.delay_answers(Duration::from_millis(200));
+    let (before, _) = cluster.mesh.delivered();
+
+    for refused in join_all((0..100).map(|value| follower.propose(command(value)))).await {
+        assert!(matches!(refused, Err(ProposeError::NotLeader { leader: Some(named), .. }) if named == leader));
+    }
+
+    // The nodes' announcements of their starts may be among them.
+    let requests = cluster.mesh.delivered().0 - before;
+    assert!((8..=8 + 6).contains(&requests), "{requests}");
+}
+
 /// Fails if a leader trusts the term in which it began to hibernate.
 #[tokio::test]
 async fn leader_that_was_replaced_while_it_hibernated_serves_nothing() {
