@@ -37,6 +37,13 @@ use self::storage::StorageCommand;
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
+/// Lets the allocator return free memory to the system in small pieces. By default it returns only whole huge pages,
+/// and so keeps nearly all that hibernating replicas have freed.
+fn return_freed_memory() {
+    const SPLIT_HUGE_PAGES: std::ffi::c_long = 1;
+    mimalloc::option_set(mimalloc::sys::mi_option_allow_thp, SPLIT_HUGE_PAGES);
+}
+
 /// A clustered runtime with the semantics of Erlang/OTP: one binary, no database beside it.
 #[derive(Debug, Parser)]
 #[command(name = "tiebeam", version = env!("TIEBEAM_VERSION"), after_help = "Example: tiebeam dev --cores 3 --edges 2")]
@@ -198,6 +205,7 @@ impl Command {
 
 /// Runs the command that the arguments of the process name, and returns its exit status.
 pub fn main() -> ExitCode {
+    return_freed_memory();
     tiebeam_node::collect_metrics();
 
     let mut root = help::grouped(root_command());
