@@ -96,8 +96,7 @@ impl Session {
             reason = self.work() => self.end(reason),
         }
 
-        // The outcomes that the program has got aren't all recorded yet, and their steps shouldn't be repeated.
-        self.dispatcher.hand_back_within(RECORD_TIMEOUT).await;
+        self.record_last_outcomes().await;
         self.end_hosts();
         self.connection.ended().await
     }
@@ -108,7 +107,7 @@ impl Session {
         // Durable actors are served to the last, since those steps may call them.
         tokio::select! {
             biased;
-            _ = self.connection.ended() => {}
+            _ = self.connection.ended() => self.record_last_outcomes().await,
             () = self.dispatcher.hand_back_within(timeout) => {}
         }
         self.end(SessionEnd::Stopped);
@@ -122,6 +121,11 @@ impl Session {
     pub(crate) fn end(&self, reason: SessionEnd) {
         self.connection.end(reason);
         self.end_hosts();
+    }
+
+    /// The outcomes that a program has got before its end aren't all recorded yet, and their steps shouldn't be repeated.
+    async fn record_last_outcomes(&self) {
+        self.dispatcher.hand_back_within(RECORD_TIMEOUT).await;
     }
 
     async fn offer(&mut self, kinds: Vec<Kind>, workflows: &[String]) -> Result<(), ExitReason> {
