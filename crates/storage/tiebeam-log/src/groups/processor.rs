@@ -163,7 +163,9 @@ mod tests {
         let new = NODES.into_iter().rfind(|node| *node != old).unwrap();
         delay_timers(&cluster.nodes[&new].groups, 1);
         // As after each timer. The first time, the leader may not have that follower's first answer yet.
+        let began = tiebeam_world::now();
         while cluster.leader().await == old {
+            assert!(tiebeam_world::now().since(began) < Duration::from_secs(10), "the starved node still leads");
             starved.inner.give_way_if_starved().await;
         }
         assert_eq!((starved.starvation(), cluster.leader().await), (Some(Duration::from_millis(300)), new));
