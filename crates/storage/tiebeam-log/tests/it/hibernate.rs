@@ -199,9 +199,9 @@ async fn hibernating_group_replaces_a_lost_leader_and_hibernates_without_it() {
     until_hibernating(&cluster, &NODES).await;
 }
 
-/// Fails if each request to a follower costs a question to the leader, which votes would have to wait behind.
+/// Fails if a follower checks its leader for each request that it redirects. Votes would queue behind those checks.
 #[tokio::test]
-async fn follower_names_its_leader_to_many_requests_after_a_few_questions() {
+async fn follower_redirects_many_requests_with_few_checks_of_its_leader() {
     let (cluster, leader) = hibernating_cluster().await;
     let follower = &cluster.nodes[&all_but(leader)[0]].group;
     cluster.mesh.delay_answers(Duration::from_millis(200));
