@@ -116,10 +116,10 @@ impl Replica {
     /// Resumes if `leader` can't serve a request. If this follower resumed in any case, it would start an election while
     /// the leader waits for its turn.
     async fn wake_unless_available(&self, leader: NodeId) {
-        // Thousands of questions would delay each other and the votes, until working leaders seem lost. A request that
+        // Thousands of checks would delay each other and the votes, until working leaders seem lost. A request that
         // the leader doesn't serve comes back.
         let Some(_turn) = self.parts.active.try_turn_to_check_leader() else {
-            tracing::debug!(group = %self.id, %leader, "leader is named unchecked, because other checks are under way");
+            tracing::debug!(group = %self.id, %leader, "redirecting without a check, because other checks are under way");
             return;
         };
 
