@@ -1,6 +1,7 @@
 use std::collections::HashMap;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bollard::query_parameters::{ListContainersOptions, ListNetworksOptions};
 use futures::FutureExt;
@@ -92,6 +93,23 @@ impl Docker {
     pub fn has_volume(&self, name: &str) -> BoxFuture<'static, Result<bool, DockerError>> {
         let volume = Resource::volume(&self.engine, name);
         async move { volume.find().await.map(|found| found.is_some()) }.boxed()
+    }
+
+    /// Stops and removes the owner's container `name`, if it exists. It is killed if it hasn't ended after
+    /// `stop_timeout`. If its removal is under way already, this waits for that.
+    ///
+    /// # Errors
+    /// If a child supervises the container, or the engine refuses or doesn't answer for a minute.
+    pub fn remove_container<'a>(
+        &'a self,
+        name: &'a str,
+        stop_timeout: Duration,
+    ) -> BoxFuture<'a, Result<(), DockerError>> {
+        Box::pin(async move {
+            let claim = self.engine.claims.claim(ObjectKind::Container, name).await?;
+            claim.set_ending();
+            self.engine.remove_container_with_retries(name, stop_timeout).await
+        })
     }
 
     /// Removes the owner's containers and unused networks that no child supervises and that `keep` doesn't name, and

@@ -22,6 +22,8 @@ pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 pub(crate) const INSPECT_INTERVAL: Duration = Duration::from_secs(5);
 /// The pause before the next attempt to reach the engine.
 pub(crate) const RETRY_PAUSE: Duration = Duration::from_millis(500);
+/// How long a removal is repeated while the engine fails, beyond the time that the container gets to stop.
+const REMOVAL_DURATION_MAX: Duration = Duration::from_secs(60);
 /// The API of Docker 20.10.
 const API_VERSION_MIN: ClientVersion = ClientVersion { major_version: 1, minor_version: 41 };
 
@@ -154,6 +156,23 @@ impl Engine {
     /// Stops and removes the container called `name`, if it exists and is the owner's. It is killed after `grace`.
     pub(crate) async fn remove_container(&self, name: &str, grace: Duration) -> Result<(), DockerError> {
         self.remove_container_after(name, grace, std::future::ready(())).await
+    }
+
+    /// As [`Engine::remove_container`], and tries again after a failure. Returns the last error if it gives up.
+    pub(crate) async fn remove_container_with_retries(&self, name: &str, grace: Duration) -> Result<(), DockerError> {
+        let limit = grace.saturating_add(REMOVAL_DURATION_MAX);
+        let reason = format!("it didn't remove the container {name} within {limit:?}");
+        let mut last_error = DockerError::Unreachable { socket: self.socket.clone(), reason };
+
+        let remove = async {
+            while let Err(error) = self.remove_container(name, grace).await {
+                tracing::debug!(container = name, %error, "can't remove a container, retrying");
+                last_error = error;
+                tiebeam_world::sleep(RETRY_PAUSE).await;
+            }
+        };
+        let removed = tiebeam_world::timeout(limit, remove).await;
+        removed.map_err(|_| last_error)
     }
 
     /// As [`Engine::remove_container`], and awaits `before_removal` once the container has stopped.

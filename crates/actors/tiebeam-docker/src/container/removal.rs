@@ -6,12 +6,8 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 
 use crate::claims::Claim;
-use crate::engine::RETRY_PAUSE;
 use crate::error::{DockerError, ObjectKind};
 use crate::handle::ContainerHandle;
-
-/// How long the removal in the background goes on while the engine fails. Then the container is an orphan.
-const RETRIES_DURATION_MAX: Duration = Duration::from_secs(60);
 
 /// The request that creates a container. It returns the id.
 type Creation = BoxFuture<'static, Result<String, DockerError>>;
@@ -87,14 +83,8 @@ impl Drop for Removal {
                 tracing::debug!(container = shared.name, ?created, "waited for a creation before the removal");
             }
 
-            let remove = async {
-                while let Err(error) = shared.engine.remove_container(&shared.name, Duration::ZERO).await {
-                    tracing::debug!(container = shared.name, %error, "can't remove a container, retrying");
-                    tiebeam_world::sleep(RETRY_PAUSE).await;
-                }
-            };
-            if tiebeam_world::timeout(RETRIES_DURATION_MAX, remove).await.is_err() {
-                tracing::error!(container = shared.name, "gave up removing a container, which may still run");
+            if let Err(error) = shared.engine.remove_container_with_retries(&shared.name, Duration::ZERO).await {
+                tracing::error!(container = shared.name, %error, "gave up removing a container, which may still run");
             }
             drop(claim);
         });

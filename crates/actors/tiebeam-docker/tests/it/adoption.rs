@@ -4,7 +4,7 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use tiebeam_actor::{ChildSpec, ExitReason, Supervisor, SupervisorSpec, System};
-use tiebeam_docker::{Container, ContainerHandle, Docker};
+use tiebeam_docker::{Container, ContainerHandle, Docker, DockerError, ObjectKind};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, BufReader};
 
 use crate::fixture::{Fixture, WAIT, cli, get, inspect, soon, stop, successor, texts};
@@ -127,6 +127,23 @@ async fn only_own_unsupervised_containers_and_networks_are_orphans() {
     assert_eq!(removed, [test.name("old"), test.name("old-net")]);
     assert_eq!(test.list("container"), ["copy", "kept", "web"]);
     assert_eq!([test.list("network"), test.list("volume")], [["net"], ["data"]]);
+}
+
+#[tokio::test]
+async fn removal_by_name_spares_supervised_containers_and_those_of_others() {
+    let Some(test) = Fixture::new() else { return };
+    test.leave(test.server("old")).await;
+    test.start(test.server("web")).await;
+    test.leave(test.server_of(&Docker::local(test.name("neighbour")), "api")).await;
+    let remove = async |name| test.docker.remove_container(&test.name(name), Duration::ZERO).await;
+
+    for name in ["old", "api", "missing"] {
+        assert_eq!(remove(name).await, Ok(()));
+    }
+    let refusal = DockerError::AlreadySupervised { kind: ObjectKind::Container, name: test.name("web") };
+    assert_eq!(remove("web").await, Err(refusal));
+
+    assert_eq!(test.list("container"), ["api", "web"]);
 }
 
 #[tokio::test]

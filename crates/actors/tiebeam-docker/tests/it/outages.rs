@@ -1,5 +1,7 @@
 //! An engine that goes away, or whose events are lost.
 
+use std::time::Duration;
+
 use tiebeam_actor::{ExitReason, SupervisorSpec};
 use tiebeam_docker::{Container, ContainerExit, Docker};
 
@@ -68,6 +70,23 @@ async fn container_that_was_stopped_during_an_outage_is_removed_afterwards() {
     assert_eq!(test.list("container"), ["web"]);
     proxy.start();
     WAIT.until_true("no container is left", || test.list("container").is_empty()).await;
+}
+
+#[tokio::test]
+async fn removal_by_name_waits_for_the_end_of_an_outage() {
+    let Some(test) = Fixture::new() else { return };
+    test.leave(test.server("web")).await;
+    let mut proxy = Proxy::new(Treatment::Forward);
+    proxy.stop().await;
+    let docker = Docker::new(proxy.socket(), &test.owner);
+    let name = test.name("web");
+
+    let mut removal = docker.remove_container(&name, Duration::ZERO);
+    assert!(tiebeam_world::timeout(Duration::from_secs(1), &mut removal).await.is_err(), "it has given up");
+    proxy.start();
+
+    assert_eq!(soon(removal).await, Ok(()));
+    assert!(test.list("container").is_empty());
 }
 
 #[tokio::test]
