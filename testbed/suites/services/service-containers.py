@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Deploys containers on a local cluster and the real Docker Engine, and then kills them and their edge.
+"""Deploys containers on a local cluster and the real Docker Engine, and then kills them and their node.
 
     testbed/suites/services/test-image.sh NAME testbed/suites/services/service-containers.py [--bin target/debug/tiebeam]
 
@@ -17,7 +17,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-from slow_engine import slow_removals
+from slow_engine import Delays, slow_engine
 
 from harness.dev_cluster import DevCluster, dev_cluster
 from harness.paths import ROOT
@@ -30,6 +30,8 @@ NETWORK = VOLUME = PREFIX
 
 # Longer than the `stop_timeout` of 10 s, and the time that an edge then allows before it kills the container's actor.
 SLOW_REMOVAL_S = 25
+# Longer than a node's start.
+SLOW_IMAGE_S = 120
 
 
 def docker(*arguments: str) -> str:
@@ -171,6 +173,33 @@ class Test:
         expect("its deletion leaves no container", not containers(WEB, "--all"))
         expect("the engine was slow", took_s >= SLOW_REMOVAL_S)
 
+    def command_fails_only_when_its_container_is_gone(self) -> None:
+        print("\n## command fails only when its container is gone", flush=True)
+        self.apply(WEB)
+        instance = self.serving()
+        self.run("deploy", "run", WEB, "--no-wait", "--", "serve")
+        await_that("the command runs", lambda: len(containers(WEB)) == 2)
+
+        self.dev("kill", "core-1")
+        self.dev("start", "core-1")
+        await_that("the command has failed", lambda: "its node has restarted" in self.logs(WEB))
+
+        expect("only the instance's container is left", containers(WEB, "--all") == [instance])
+
+    def deletion_waits_for_a_container_that_is_not_adopted_yet(self, delays: Delays) -> None:
+        print("\n## deletion waits for a container that is not adopted yet", flush=True)
+        self.apply(WEB)
+        instance = self.serving()
+
+        self.dev("kill", "core-1")
+        delays.image_s = SLOW_IMAGE_S
+        self.dev("start", "core-1")
+        await_that("the node prepares the adoption", lambda: delays.has_delayed_image)
+        expect("the container has outlived its node", containers(WEB) == [instance])
+        self.run("deploy", "delete", WEB)
+
+        expect("its deletion leaves no container", not containers(WEB, "--all"))
+
     def all(self) -> None:
         # With one edge, no instance moves, however long a restart takes.
         self.dev("stop", "edge-2")
@@ -201,9 +230,13 @@ def main() -> None:
     name = os.environ.get("TIEBEAM_TEST_IMAGE") or sys.exit("error: no image; hint: run this through testbed/suites/services/test-image.sh")
     image = f"{name}:plain"
     options = ["--allow-image", image]
+    delays = Delays(removal_s=SLOW_REMOVAL_S)
     try:
-        with slow_removals(SLOW_REMOVAL_S), dev_cluster(binary, cores=1, edges=0, options=options) as cluster:
-            Test(cluster, image).deletion_waits_for_a_slow_engine()
+        with slow_engine(delays), dev_cluster(binary, cores=1, edges=0, options=options) as cluster:
+            test = Test(cluster, image)
+            test.deletion_waits_for_a_slow_engine()
+            test.command_fails_only_when_its_container_is_gone()
+            test.deletion_waits_for_a_container_that_is_not_adopted_yet(delays)
         with dev_cluster(binary, cores=1, edges=2, options=options) as cluster:
             Test(cluster, image).all()
     finally:

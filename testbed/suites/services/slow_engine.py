@@ -1,6 +1,7 @@
-"""Makes the Docker Engine slow to remove containers, through a relay between the nodes and its socket."""
+"""Makes the Docker Engine slow, through a relay between the nodes and its socket."""
 
 import contextlib
+import dataclasses
 import socket
 import socketserver
 import tempfile
@@ -13,25 +14,44 @@ ENGINE_SOCKET = "/var/run/docker.sock"
 CHUNK_BYTES = 65536
 
 
-def copy(source: socket.socket, sink: socket.socket, removal_delay_s: float) -> None:
+@dataclasses.dataclass
+class Delays:
+    """How long requests wait. A change applies to those that come later."""
+
+    removal_s: float = 0
+    # A node asks for the image before it starts or adopts a container.
+    image_s: float = 0
+    # Set when such a request has to wait.
+    has_delayed_image: bool = False
+
+    def of(self, request: bytes) -> float:
+        first_line = request.partition(b"\r\n")[0]
+        if first_line.startswith(b"DELETE ") and b"/containers/" in first_line:
+            return self.removal_s
+        if first_line.startswith(b"GET ") and b"/images/" in first_line:
+            self.has_delayed_image = self.image_s > 0
+            return self.image_s
+        return 0
+
+
+def copy(source: socket.socket, sink: socket.socket, delays: Delays) -> None:
     with contextlib.suppress(OSError):
         while chunk := source.recv(CHUNK_BYTES):
-            if chunk.startswith(b"DELETE ") and b"/containers/" in chunk:
-                time.sleep(removal_delay_s)
+            time.sleep(delays.of(chunk))
             sink.sendall(chunk)
         sink.shutdown(socket.SHUT_WR)
 
 
 @contextlib.contextmanager
-def slow_removals(delay_s: float) -> Iterator[None]:
+def slow_engine(delays: Delays) -> Iterator[None]:
     """Nodes that start within this context use the relay."""
 
     class Relay(socketserver.BaseRequestHandler):
         def handle(self) -> None:
             with socket.socket(socket.AF_UNIX) as engine:
                 engine.connect(ENGINE_SOCKET)
-                threading.Thread(target=copy, args=(self.request, engine, delay_s), daemon=True).start()
-                copy(engine, self.request, 0)
+                threading.Thread(target=copy, args=(self.request, engine, delays), daemon=True).start()
+                copy(engine, self.request, Delays())
 
     with tempfile.TemporaryDirectory() as folder, socketserver.ThreadingUnixStreamServer(f"{folder}/engine.sock", Relay) as server:
         server.daemon_threads = True

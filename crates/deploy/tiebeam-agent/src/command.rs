@@ -19,7 +19,7 @@ const RUN_FAILED_EVENT: &str = "deployment.run-failed";
 /// Runs the command, unless an earlier process may have begun it. Returns when its assignment is gone.
 pub(crate) async fn run_once(instance: &Arc<Instance>, command: &AssignedCommand, starter: Starter, exits: &Exits) {
     let is_first_attempt = !instance.command.has_begun.swap(true, Ordering::Relaxed);
-    let outcome = if command.incarnation != instance.host.context.cluster.incarnation() {
+    let outcome = if instance.is_inherited() {
         RunOutcome::failed("its node has restarted, so it may have done all, part or none of its work")
     } else if is_first_attempt {
         judge(run::once(instance, starter, exits).await)
@@ -28,7 +28,7 @@ pub(crate) async fn run_once(instance: &Arc<Instance>, command: &AssignedCommand
     };
 
     // Whatever follows the result must not meet a process of this command.
-    drop(instance.run_lock.lock().await);
+    run::wait_until_gone(instance).await;
     if instance.command.outcome.get().is_none() {
         publish(instance, &command.run, outcome);
     }

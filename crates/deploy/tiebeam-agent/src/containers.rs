@@ -88,6 +88,16 @@ async fn removed(handle: ContainerHandle) {
     handle.released().await;
 }
 
+/// Removes the container that the node started for `instance` before a restart, in case no run has adopted it.
+pub(crate) async fn remove_inherited(instance: &Instance) {
+    let host = &instance.host;
+    let container = name(host, &instance.assignment);
+    tracing::debug!(%instance, container, "removing any container from before the node's restart");
+    if let Err(error) = engine(host).docker.remove_container(&container, instance.stop_timeout()).await {
+        tracing::error!(%instance, container, %error, "gave up removing a container, which may still run");
+    }
+}
+
 fn exit_status(handle: ContainerHandle) -> ReadExitStatus {
     Box::new(move || match handle.last_exit()? {
         ContainerExit::Code(code) => code.try_into().ok(),

@@ -175,6 +175,14 @@ impl Instance {
         self.host.restored.get().is_some_and(|ids| ids.contains(&self.assignment.id))
     }
 
+    /// Returns whether an earlier process of the node may have started it.
+    pub(crate) fn is_inherited(&self) -> bool {
+        match &self.assignment.terms.command {
+            Some(command) => command.incarnation != self.host.context.cluster.incarnation(),
+            None => self.is_restored(),
+        }
+    }
+
     /// Returns how much longer its first start was watched because its version was new.
     fn trial_time(&self) -> Duration {
         if self.began_proven() {

@@ -115,6 +115,16 @@ pub(crate) async fn once(instance: &Arc<Instance>, starter: Starter, exits: &Exi
     result
 }
 
+/// Waits until nothing of the instance is left. Call it after its last run.
+pub(crate) async fn wait_until_gone(instance: &Instance) {
+    drop(instance.run_lock.lock().await);
+
+    #[cfg(feature = "docker")]
+    if instance.spec.container.is_some() && instance.is_inherited() {
+        crate::containers::remove_inherited(instance).await;
+    }
+}
+
 fn was_killed(observer: &PortObserver) -> bool {
     observer.status().last_exit.is_some_and(|exit| exit.signal() == Some(Signal::KILL.as_raw()))
 }

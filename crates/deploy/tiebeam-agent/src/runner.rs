@@ -75,7 +75,7 @@ async fn restart_until_stopped(instance: Arc<Instance>, starter: Starter, exits:
         instance.count_restart();
     }
 
-    drop(instance.run_lock.lock().await);
+    run::wait_until_gone(&instance).await;
     instance.note("has stopped");
     instance.advance(Phase::Stopped);
 }
