@@ -19,7 +19,9 @@ class Command:
 
     def line(self, *arguments: str) -> list[str]:
         """Returns the command line, for a suite that starts the process itself."""
-        return [self.program, *arguments, *self.options]
+        # The words after `--` are for another program.
+        end = arguments.index("--") if "--" in arguments else len(arguments)
+        return [self.program, *arguments[:end], *self.options, *arguments[end:]]
 
     def run(self, *arguments: str, stdin: str = "") -> str:
         """Returns the standard output, and ends the suite if the command fails."""
