@@ -24,20 +24,19 @@ class Delays:
     # Set when such a request has to wait.
     has_delayed_image: bool = False
 
-    def of(self, request: bytes) -> float:
+    def hold(self, request: bytes) -> None:
         first_line = request.partition(b"\r\n")[0]
         if first_line.startswith(b"DELETE ") and b"/containers/" in first_line:
-            return self.removal_s
-        if first_line.startswith(b"GET ") and b"/images/" in first_line:
+            time.sleep(self.removal_s)
+        elif first_line.startswith(b"GET ") and b"/images/" in first_line:
             self.has_delayed_image = self.image_s > 0
-            return self.image_s
-        return 0
+            time.sleep(self.image_s)
 
 
 def copy(source: socket.socket, sink: socket.socket, delays: Delays) -> None:
     with contextlib.suppress(OSError):
         while chunk := source.recv(CHUNK_BYTES):
-            time.sleep(delays.of(chunk))
+            delays.hold(chunk)
             sink.sendall(chunk)
         sink.shutdown(socket.SHUT_WR)
 
