@@ -18,8 +18,9 @@ use openraft::raft::{
 use openraft::vote::RaftLeaderId;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use tiebeam_wire::{GroupId, codec};
+use tiebeam_wire::{GroupId, NodeId, codec};
 
+use crate::group::VoterSets;
 use crate::message::{Kind, SnapshotChunk, WIRE_VERSION, encode_request};
 use crate::peer_log::{Acknowledgement, PeerLog};
 use crate::raft_wire::{AppendAnswer, Candidacy};
@@ -204,6 +205,10 @@ fn responses_match_golden_bytes() {
     let acknowledged = Some(Acknowledgement { leader: vote, entry: log_id(8, 1, 5) });
     let log = PeerLog { last: Some(log_id(8, 1, 7)), committed: Some(log_id(8, 1, 6)), acknowledged };
     differences.on_wire("log of a peer", &log, "01010801070108010601080101080105");
+
+    let sets = vec![BTreeSet::from([NodeId(1)]), BTreeSet::from([1, 2, 3].map(NodeId))];
+    let voters = VoterSets { entry: Some(log_id(8, 1, 7)), sets };
+    differences.on_wire("sets of voters", &voters, "010108010702010103010203");
 
     let fatal: Answer<SnapshotResponse<RaftTypes>> = Err(RaftError::Fatal(Fatal::Stopped));
     differences.on_wire("fatal", &fatal, "01010102");

@@ -14,6 +14,7 @@ mod held_founding;
 mod in_sequence;
 mod join_point;
 mod lifecycle;
+mod majority;
 mod membership;
 mod ordered;
 mod outdated;
@@ -47,6 +48,8 @@ pub use self::batching::{BatchedReply, BatchingGuard};
 pub(crate) use self::error::ChangeError;
 pub use self::error::{OpenError, ProposeError};
 pub use self::force::{ForceError, ForceVoter, LogPosition};
+#[cfg(test)]
+pub(crate) use self::majority::VoterSets;
 pub use self::membership::Rejoining;
 pub use self::ordered::Appended;
 pub(crate) use self::recovery::Recovery;

@@ -73,6 +73,9 @@ pub(crate) enum Kind {
     PeerLog = 34,
     /// Asks for the latest committed entry that the node knows at or before an index. Older programs refuse this.
     CommittedUpTo = 35,
+    /// Asks for the voters that the replica knows of, with their entry, and both sets during a change. Older programs
+    /// refuse this.
+    VoterSets = 36,
     /// Asks how late the node's timers are at worst, in milliseconds. Older programs refuse this.
     TimerDelay = 40,
     /// An append whose predecessor is in flight, so that the follower waits for that. From cluster version 5 on.
@@ -109,6 +112,7 @@ impl Kind {
             Self::ProposeAll,
             Self::PeerLog,
             Self::CommittedUpTo,
+            Self::VoterSets,
             Self::TimerDelay,
             Self::NextAppend,
             Self::Admit,

@@ -8,7 +8,7 @@ use tiebeam_cluster::{RequestError, Service};
 use tiebeam_node::topics::batch::Record;
 use tiebeam_node::wire::NodeId;
 use tiebeam_node::{Config, Node};
-use tiebeam_testkit::{configs_with_one_founder, start_config as start, until};
+use tiebeam_testkit::{Wait, configs_with_one_founder, start_config as start, until};
 
 const LONG: Duration = Duration::from_secs(60);
 
@@ -103,7 +103,10 @@ async fn only_founder_that_has_lost_its_data_rejoins_its_cluster() {
     assert!(reasons.iter().any(|reason| reason.contains("core-1.no-founding forbids it")), "{reasons:?}");
 
     let [second, third] = [start(&two).await, start(&three).await];
-    until("the founder to vote", async || voters(&founder) == Some(3) && founder.health().ready).await;
+    let state = async || (voters(&founder), founder.health());
+    Wait::secs(180)
+        .until_value("the founder to vote", state, |(voters, health)| *voters == Some(3) && health.ready)
+        .await;
     assert_eq!(founder.handle().kv().epoch().await.unwrap(), epoch);
     assert_eq!(founder.handle().kv().get("greeting").await.unwrap().unwrap().value, "hello");
     futures::future::join_all([founder, second, third].map(Node::stop)).await;

@@ -306,7 +306,7 @@ impl Replica {
         self.poll(&self.others(), kind).await
     }
 
-    async fn poll(&self, nodes: &[NodeId], kind: Kind) -> Vec<Result<Bytes, TransportError>> {
+    pub(super) async fn poll(&self, nodes: &[NodeId], kind: Kind) -> Vec<Result<Bytes, TransportError>> {
         let ask = |node: &NodeId| {
             let request = envelope(self.id, kind, &[]);
             self.parts.transport.request(*node, Channel::Raft, request, ASK_TIMEOUT)

@@ -174,33 +174,13 @@ impl Replica {
         }
     }
 
-    /// Waits until too many voters are unreachable or empty for the group to have a leader. A slow one doesn't count.
+    /// Waits until the group [lacks a majority](Self::lacks_majority).
     async fn until_without_majority(&self, has_log: bool) {
         loop {
             tiebeam_world::sleep(MAJORITY_INTERVAL).await;
             // Until then this node may not have reached the cluster.
-            if !self.parts.recovery.has_opened_all.load(Ordering::Acquire) {
-                continue;
-            }
-
-            let others = self.others();
-            let answers = self.poll_others(Kind::HasLog).await;
-            let mut lacking = if has_log { Vec::new() } else { vec![self.parts.node] };
-            for (node, answer) in others.iter().zip(answers) {
-                let is_lacking = match answer {
-                    Ok(answer) => matches!(codec::decode::<bool>(WIRE_VERSION, &answer), Ok(false)),
-                    Err(error) => matches!(error, TransportError::Unreachable(_)),
-                };
-                if is_lacking {
-                    lacking.push(*node);
-                }
-            }
-
-            let mut voters = self.voters();
-            if voters.is_empty() {
-                voters = others.into_iter().chain([self.parts.node]).collect();
-            }
-            if 2 * voters.iter().filter(|voter| lacking.contains(voter)).count() >= voters.len() {
+            let has_opened_all = self.parts.recovery.has_opened_all.load(Ordering::Acquire);
+            if has_opened_all && self.lacks_majority(has_log).await {
                 return;
             }
         }

@@ -13,6 +13,7 @@ mod full_disk;
 mod hibernate;
 mod join_point;
 mod membership;
+mod offline_group;
 mod outdated_disk;
 mod peek;
 mod quiesce;
