@@ -66,6 +66,9 @@ pub(crate) struct Led {
     pub(crate) group: GroupId,
     pub(crate) term: u64,
     pub(crate) voters: Vec<NodeId>,
+    /// Whether the change to these voters isn't complete.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_changing: bool,
     pub(crate) bytes: u64,
 }
 
@@ -130,7 +133,10 @@ mod tests {
             r#"[{"Report":[[7,[2]]]},{"Transfer":[[7,2]]},{"Status":null},{"CheckRemoval":2},{"CheckDrain":2}]"#
         );
         assert_eq!(serde_json::to_string(&Request::Elect(vec![(group, node)])).unwrap(), r#"{"Elect":[[7,2]]}"#);
-        let led = vec![Led { group, term: 3, voters: vec![node], bytes: 9 }];
+        let led = Led { group, term: 3, voters: vec![node], is_changing: false, bytes: 9 };
+        let changing = serde_json::to_string(&Led { is_changing: true, ..led.clone() }).unwrap();
+        assert_eq!(changing, r#"{"group":7,"term":3,"voters":[2],"is_changing":true,"bytes":9}"#);
+        let led = vec![led];
         let report = Report { led, extents: vec![(group, Extent { entries: 4, bytes: 9 })], ..Report::default() };
         let golden = concat!(
             r#"{"zone":"","free_bytes":null,"is_starting":false,"has_stepped_down":false,"#,

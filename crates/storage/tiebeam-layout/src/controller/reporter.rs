@@ -30,10 +30,11 @@ pub(super) async fn report(manager: &LayoutManager, groups: &Groups, moving: Vec
     };
     let confirmed = join_all(moving.into_iter().map(confirm)).await.into_iter().flatten().collect();
 
-    let led = |LedGroup { group, term, voters, .. }| Led {
+    let led = |LedGroup { group, term, voters, is_changing, .. }| Led {
         group,
         term,
         voters,
+        is_changing,
         bytes: sources.iter().find_map(|source| source.bytes(group)).unwrap_or(0),
     };
 

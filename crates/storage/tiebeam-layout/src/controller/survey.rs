@@ -49,7 +49,7 @@ pub(super) struct Survey {
     pub(super) cores: BTreeMap<NodeId, CoreFacts>,
     pub(super) groups: BTreeMap<GroupId, GroupFacts>,
     pub(super) meta_leader: Option<NodeId>,
-    /// The voters that the leader of `meta` reports.
+    /// The voters that the leader of `meta` reports; empty while they change.
     pub(super) meta_voters: BTreeSet<NodeId>,
     pub(super) now: Instant,
 }
@@ -118,7 +118,8 @@ impl Survey {
         let cores = presence.0.iter().map(core).collect();
         let groups = specs.into_iter().map(group).collect();
         let meta = leaders.get(&GroupId::META);
-        let meta_voters = meta.iter().flat_map(|(_, led)| &led.voters).copied().collect();
+        let settled = meta.map(|(_, led)| led).filter(|led| !led.is_changing);
+        let meta_voters = settled.iter().flat_map(|led| &led.voters).copied().collect();
         Self { layout, cores, groups, meta_leader: meta.map(|(node, _)| *node), meta_voters, now }
     }
 

@@ -25,6 +25,8 @@ struct Model {
     specs: Vec<GroupSpec>,
     /// The voters of each group; the first that is up leads.
     voters: BTreeMap<GroupId, Vec<NodeId>>,
+    /// The groups that haven't committed their voters yet.
+    changing: BTreeSet<GroupId>,
     bytes: u64,
     /// The cores whose new replicas never vote, each with the bytes that these have copied.
     behind: BTreeMap<NodeId, u64>,
@@ -52,6 +54,7 @@ impl Model {
             hung: BTreeSet::new(),
             specs,
             voters,
+            changing: BTreeSet::new(),
             bytes: 0,
             behind: BTreeMap::new(),
             stalls: Stalls::default(),
@@ -77,7 +80,8 @@ impl Model {
         for (group, voters) in &self.voters {
             let Some(leader) = voters.iter().find(|node| self.up.contains(node)) else { continue };
             let report = reports.get_mut(leader).unwrap();
-            report.led.push(Led { group: *group, term: 1, voters: voters.clone(), bytes: self.bytes });
+            let is_changing = self.changing.contains(group);
+            report.led.push(Led { group: *group, term: 1, voters: voters.clone(), is_changing, bytes: self.bytes });
             let assignment = self.layout.placement.assignments.get(*group);
             report.confirmed.extend(assignment.filter(|assignment| assignment.nodes == *voters).map(|_| *group));
             report.extents.push((*group, Extent { entries: 9, bytes: self.bytes }));
@@ -144,6 +148,20 @@ fn replicas_are_evened_out_only_when_asked_and_then_come_to_rest() {
     let at_rest = model.layout.clone();
     assert_eq!((model.run(100), model.layout.placement.is_rebalancing), (0, false));
     assert_eq!(model.layout, at_rest);
+}
+
+/// Fails if `tiebeam cluster add --wait` can return while the loss of an earlier voter would still stop the cluster.
+#[test]
+fn change_is_not_done_until_meta_has_committed_its_voters() {
+    let mut model = Model::new(3, 3, &[1, 2, 3]);
+    model.voters.insert(GroupId::META, nodes(&[1, 2, 3]));
+    model.changing.insert(GroupId::META);
+    let view = model.describe();
+    assert!(!view.is_done);
+    assert_eq!(view.waits_for, ["the voters of meta are changing to nodes 1, 2, 3"]);
+
+    model.changing.clear();
+    assert!(model.describe().is_done);
 }
 
 #[test]

@@ -579,8 +579,17 @@ impl Replica {
             return None;
         }
         self.parts.recovery.check_serving().ok()?;
-        let voters = self.membership().get_joint_config().last()?.iter().copied().map(NodeId).collect();
-        Some(LedGroup { group: self.id, term: leadership.term, voters })
+
+        let membership = self.membership();
+        let voters = membership.get_joint_config().last()?.iter().copied().map(NodeId).collect();
+        Some(LedGroup { group: self.id, term: leadership.term, voters, is_changing: !self.is_complete(&membership) })
+    }
+
+    /// Returns whether `membership` ends a change, and this replica has applied it.
+    fn is_complete(&self, membership: &StoredMembership) -> bool {
+        let applied = *self.shared.applied().borrow();
+        let is_applied = membership.log_id().index().is_some_and(|index| index < applied);
+        is_applied && membership.get_joint_config().len() == 1
     }
 
     /// Returns whether this replica leads, and has applied a membership of exactly `voters`.
@@ -588,8 +597,7 @@ impl Replica {
         let voters = raw_ids(voters);
         let is_applied = || {
             let membership = self.membership();
-            let applied = *self.shared.applied().borrow();
-            self.is_held_by(&membership, &voters) && membership.log_id().index().is_some_and(|index| index < applied)
+            self.is_held_by(&membership, &voters) && self.is_complete(&membership)
         };
         self.led().is_some() && is_applied() && self.linearize(ReadPolicy::ReadIndex).await.is_ok() && is_applied()
     }

@@ -45,6 +45,8 @@ pub struct LedGroup {
     pub term: u64,
     /// The voters, in order; during a change, the new ones.
     pub voters: Vec<NodeId>,
+    /// Whether a change of the members isn't complete, so that the group may still depend on its earlier voters.
+    pub is_changing: bool,
 }
 
 /// A term in which this replica leads.

@@ -7,6 +7,7 @@ use tiebeam_storage::fault::MemDisk;
 use tiebeam_wire::NodeId;
 
 use crate::cluster::{Cluster, NODES, command, quick, states};
+use crate::wait::WAIT;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -134,4 +135,27 @@ async fn group_does_not_move_to_replicas_that_cannot_write() {
         }
         client.propose(&route, command(value), TIMEOUT).await.unwrap();
     }
+}
+
+/// Fails if a leader reports its new voters as final as soon as it has appended them.
+#[tokio::test]
+async fn voters_are_changing_until_their_entry_is_applied() {
+    let cluster = Cluster::start(quick()).await;
+    cluster.everyone_votes().await;
+    let leader = cluster.leader().await;
+    let removed = NODES.into_iter().find(|node| *node != leader).unwrap();
+    let voters: Vec<NodeId> = NODES.into_iter().filter(|node| *node != removed).collect();
+    cluster.nodes[&leader].group.propose(command(1)).await.unwrap();
+    let applied_before = cluster.nodes[&leader].group.applied();
+
+    cluster.mesh.delay_answers(Duration::from_millis(30));
+    let holders = Holders { voters: voters.iter().copied().collect(), ..Holders::default() };
+    for node in cluster.nodes.values() {
+        node.groups.set_holders(|_, _| Some(holders.clone()));
+    }
+
+    let has_changed =
+        |id: &&NodeId| cluster.nodes[*id].groups.led().iter().any(|led| led.voters == voters && !led.is_changing);
+    let leader = WAIT.until_some("the end of the change", async || voters.iter().find(has_changed)).await;
+    assert!(cluster.nodes[leader].group.applied() > applied_before);
 }
