@@ -21,6 +21,7 @@ use tiebeam_wire::{GroupId, NodeId};
 use tiebeam_world::lock;
 
 use super::error::ProposeError;
+use super::majority::VoterSets;
 use super::replica::Replica;
 use crate::disk_check::DiskCheck;
 use crate::raft_logging::filtered;
@@ -123,8 +124,7 @@ impl Replica {
 
     /// Returns the sets of voters that each need a majority: two while the voters change.
     pub(crate) fn voter_sets(&self) -> Vec<BTreeSet<NodeId>> {
-        let nodes = |ids: &BTreeSet<u64>| ids.iter().copied().map(NodeId).collect();
-        self.membership().get_joint_config().iter().map(nodes).collect()
+        VoterSets::of(&self.membership()).sets
     }
 
     /// Purged entries were committed, so they can't differ from another committed one.

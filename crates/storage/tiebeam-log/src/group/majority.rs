@@ -1,17 +1,18 @@
-//! Finds out whether enough voters of a group have their logs to elect a leader.
+//! Finds out whether enough nodes of a group have their logs for a replica to catch up.
 //!
 //! While replicas move, the voters aren't the nodes that are to hold the group. An empty replica knows only those
-//! nodes, and one that catches up knows old voters. So the newest membership of any replica decides.
+//! nodes, and one that catches up knows old voters. So a replica asks the others for the newest membership.
 
 use std::collections::BTreeSet;
 
+use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use tiebeam_wire::{NodeId, codec};
 
 use super::replica::Replica;
 use crate::message::{Kind, WIRE_VERSION};
 use crate::transport::TransportError;
-use crate::type_config::LogId;
+use crate::type_config::{LogId, StoredMembership};
 
 /// The answer to [`Kind::VoterSets`]. The order of fields is the format.
 #[derive(Debug, Serialize, Deserialize)]
@@ -23,9 +24,20 @@ pub(crate) struct VoterSets {
 }
 
 impl VoterSets {
-    /// Returns the newest of `known`, or `None` if no replica knows a membership.
-    fn newest(known: impl IntoIterator<Item = Self>) -> Option<Self> {
-        known.into_iter().filter(|voters| voters.entry.is_some()).max_by_key(|voters| voters.entry)
+    pub(super) fn of(membership: &StoredMembership) -> Self {
+        let nodes = |ids: &BTreeSet<u64>| ids.iter().copied().map(NodeId).collect();
+        Self { entry: *membership.log_id(), sets: membership.get_joint_config().iter().map(nodes).collect() }
+    }
+
+    /// Returns the newest of this membership and those in `answers`. If a replica was slow, this one stays, because the
+    /// others may be out of date.
+    fn or_newer(self, answers: &[Result<Bytes, TransportError>]) -> Self {
+        if answers.iter().any(|answer| matches!(answer, Err(TransportError::Timeout(_)))) {
+            return self;
+        }
+
+        let others = answers.iter().flatten().filter_map(|answer| codec::decode::<Self>(WIRE_VERSION, answer).ok());
+        others.fold(self, |newest, other| if other.entry > newest.entry { other } else { newest })
     }
 
     fn has_majority_without(&self, lacking: &BTreeSet<NodeId>) -> bool {
@@ -45,15 +57,18 @@ impl Replica {
             return false;
         }
 
-        let voters = self.newest_voter_sets().await;
-        tracing::debug!(group = %self.id, voters = ?voters.sets, ?lacking, "checking whether the group has a majority");
-        !voters.has_majority_without(&lacking)
-    }
+        let answers = self.poll_others(Kind::VoterSets).await;
+        let own = VoterSets::of(&self.membership());
+        let is_empty = own.entry.is_none();
+        let mut needed = own.or_newer(&answers);
 
-    pub(super) fn own_voter_sets(&self) -> VoterSets {
-        // The entry comes first, so that older voters never pass for those of a newer membership.
-        let entry = *self.membership().log_id();
-        VoterSets { entry, sets: self.voter_sets() }
+        // A leader may add this replica only after other new ones, and older programs don't name their voters.
+        if is_empty {
+            needed.sets.push(self.others().into_iter().chain([self.parts.node]).collect());
+        }
+
+        tracing::debug!(group = %self.id, needed = ?needed.sets, ?lacking, "checking whether the group has a majority");
+        !needed.has_majority_without(&lacking)
     }
 
     /// Returns the other nodes that are unreachable, or whose replicas are empty.
@@ -72,17 +87,6 @@ impl Replica {
             }
         }
         lacking
-    }
-
-    /// If no replica tells its voters, all nodes that may have one count as voters.
-    async fn newest_voter_sets(&self) -> VoterSets {
-        let answers = self.poll_others(Kind::VoterSets).await;
-        let of_others = answers.iter().flatten().filter_map(|answer| codec::decode(WIRE_VERSION, answer).ok());
-
-        VoterSets::newest(of_others.chain([self.own_voter_sets()])).unwrap_or_else(|| {
-            let all = self.others().into_iter().chain([self.parts.node]).collect();
-            VoterSets { entry: None, sets: vec![all] }
-        })
     }
 }
 
@@ -110,11 +114,25 @@ mod tests {
         assert!(voters(1, 6, &[&[1, 2, 3]]).has_majority_without(&nodes(&[1])));
     }
 
+    fn answer(voters: &VoterSets) -> Bytes {
+        codec::encode(WIRE_VERSION, voters).into()
+    }
+
     #[test]
     fn membership_of_the_latest_leader_counts() {
-        let empty = || VoterSets { entry: None, sets: Vec::new() };
-        let known = [voters(1, 9, &[&[1]]), voters(2, 7, &[&[2]]), voters(2, 5, &[&[3]]), empty()];
-        assert_eq!(VoterSets::newest(known).unwrap().sets, [nodes(&[2])]);
-        assert!(VoterSets::newest([empty()]).is_none());
+        let empty = VoterSets::of(&StoredMembership::default());
+        let answers = [&voters(2, 7, &[&[2]]), &voters(2, 5, &[&[3]]), &empty].map(|known| Ok(answer(known)));
+        assert_eq!(voters(1, 9, &[&[1]]).or_newer(&answers).sets, [nodes(&[2])]);
+    }
+
+    /// Fails if a stale replica can make a node ready, only because the current ones are busy.
+    #[test]
+    fn no_answer_counts_while_another_replica_is_slow() {
+        let needed = |failure| {
+            let answers = [Ok(answer(&voters(1, 5, &[&[1, 2]]))), Err(failure)];
+            VoterSets::of(&StoredMembership::default()).or_newer(&answers).sets
+        };
+        assert_eq!(needed(TransportError::Timeout(NodeId(3))), []);
+        assert_eq!(needed(TransportError::Unreachable(NodeId(3))), [nodes(&[1, 2])]);
     }
 }

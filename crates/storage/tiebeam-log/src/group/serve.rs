@@ -22,6 +22,7 @@ use tokio::sync::MutexGuard;
 
 use super::append_order::End;
 use super::error::ProposeError;
+use super::majority::VoterSets;
 use super::outdated::brings_up_to_date;
 use super::refusal::{Refusal, SNAPSHOT_BYTES_MAX};
 use super::replica::{LINEARIZE_TIMEOUT, Replica};
@@ -65,7 +66,7 @@ impl Replica {
             Kind::NeverHadLog => Ok(codec::encode(WIRE_VERSION, &self.never_had_log()).into()),
             Kind::HoldsFounding => Ok(codec::encode(WIRE_VERSION, &self.holds_founding()).into()),
             Kind::Voters => Ok(codec::encode(WIRE_VERSION, &self.voters()).into()),
-            Kind::VoterSets => Ok(codec::encode(WIRE_VERSION, &self.own_voter_sets()).into()),
+            Kind::VoterSets => Ok(codec::encode(WIRE_VERSION, &VoterSets::of(&self.membership())).into()),
             Kind::AcceptFounding => Ok(codec::encode(WIRE_VERSION, &self.on_founding().await?).into()),
             _ if !self.takes_part() => Err(Refusal::NotMember),
             Kind::Quiesce => match self.agree_to_quiesce(decode_request(body)?) {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use tiebeam_log::{Founding, GroupConfig};
+use tiebeam_log::{Founding, GroupConfig, Holders};
 use tiebeam_wire::{GroupId, NodeId};
 
 use crate::cluster::{Cluster, Journal, NODES, quick};
@@ -40,4 +40,26 @@ async fn start_does_not_wait_for_a_group_that_has_lost_its_majority_on_the_way_t
 
     WAIT.until_value("the start to end", async || groups.unfinished_start(), Option::is_none).await;
     assert!(groups.catching_up().contains(&MOVING), "the group is still offline");
+}
+
+/// The group has a leader, but that adds its new replicas in order, and so not before the absent node is back.
+#[tokio::test]
+async fn start_does_not_wait_for_a_move_that_waits_for_another_node() {
+    let [voter, absent, empty] = NODES;
+    let mut cluster = Cluster::start(quick()).await;
+    cluster.everyone_votes().await;
+    open(&cluster, voter, &[voter], Founding::Everyone).await;
+    let is_founded = || cluster.nodes[&voter].groups.status_of(MOVING).unwrap().leader.is_some();
+    WAIT.until_true("the group has a leader", is_founded).await;
+
+    cluster.stop_node(absent).await;
+    let holders = Holders { voters: NODES.into(), ..Holders::default() };
+    cluster.nodes[&voter].groups.set_holders(|_, _| Some(holders.clone()));
+
+    open(&cluster, empty, &NODES, Founding::Never).await;
+    let groups = &cluster.nodes[&empty].groups;
+    groups.finish_opening();
+
+    WAIT.until_value("the start to end", async || groups.unfinished_start(), Option::is_none).await;
+    assert!(groups.catching_up().contains(&MOVING), "the replica still waits");
 }
