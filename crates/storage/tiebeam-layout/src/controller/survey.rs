@@ -163,11 +163,11 @@ impl GroupFacts {
         self.leader.as_ref().map_or(0, |(_, led)| led.bytes)
     }
 
-    /// Returns whether its leader reports `nodes` as the voters.
+    /// Returns whether its leader reports `nodes` as the voters, and no change.
     pub(super) fn is_in_place(&self) -> bool {
         let is_same =
             |voters: &[NodeId]| voters.len() == self.nodes.len() && self.nodes.iter().all(|n| voters.contains(n));
-        self.leader.as_ref().is_some_and(|(_, led)| is_same(&led.voters))
+        self.leader.as_ref().is_some_and(|(_, led)| is_same(&led.voters) && !led.is_changing)
     }
 
     /// Returns whether `node` may have a replica.

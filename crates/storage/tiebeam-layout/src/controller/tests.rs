@@ -152,16 +152,17 @@ fn replicas_are_evened_out_only_when_asked_and_then_come_to_rest() {
 
 /// Fails if `tiebeam cluster add --wait` can return while the loss of an earlier voter would still stop the cluster.
 #[test]
-fn change_is_not_done_until_meta_has_committed_its_voters() {
+fn change_is_not_done_until_each_group_has_committed_its_voters() {
     let mut model = Model::new(3, 3, &[1, 2, 3]);
     model.voters.insert(GroupId::META, nodes(&[1, 2, 3]));
-    model.changing.insert(GroupId::META);
-    let view = model.describe();
-    assert!(!view.is_done);
-    assert_eq!(view.waits_for, ["the voters of meta are changing to nodes 1, 2, 3"]);
-
-    model.changing.clear();
     assert!(model.describe().is_done);
+
+    let of_meta = "the voters of meta are changing to nodes 1, 2, 3";
+    for (group, wait) in [(GroupId::META, of_meta), (GroupId(1_000), "t/0 has a replica that is catching up")] {
+        model.changing = BTreeSet::from([group]);
+        let view = model.describe();
+        assert_eq!((view.is_done, view.waits_for), (false, vec![wait.to_owned()]));
+    }
 }
 
 #[test]
