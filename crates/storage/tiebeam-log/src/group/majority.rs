@@ -29,10 +29,11 @@ impl VoterSets {
         Self { entry: *membership.log_id(), sets: membership.get_joint_config().iter().map(nodes).collect() }
     }
 
-    /// Returns the newest of this membership and those in `answers`. If a replica was slow, this one stays, because the
-    /// others may be out of date.
+    /// Returns the newest of this membership and those in `answers`. The answers count only if each node that is up
+    /// has given one, because they may all come from replicas that are out of date.
     fn or_newer(self, answers: &[Result<Bytes, TransportError>]) -> Self {
-        if answers.iter().any(|answer| matches!(answer, Err(TransportError::Timeout(_)))) {
+        let is_complete = answers.iter().all(|answer| matches!(answer, Ok(_) | Err(TransportError::Unreachable(_))));
+        if !is_complete {
             return self;
         }
 
@@ -46,8 +47,8 @@ impl VoterSets {
 }
 
 impl Replica {
-    /// Returns whether too many voters are unreachable or empty for the group to have a leader. A slow one doesn't
-    /// count. `has_log` tells whether this replica was opened with entries.
+    /// Returns whether no majority of the voters is up and has a log. For an empty replica, the nodes that are to vote
+    /// need one too. A slow node counts as having its log. `has_log` says if this replica was opened with entries.
     pub(super) async fn lacks_majority(&self, has_log: bool) -> bool {
         let mut lacking = self.others_without_log().await;
         if !has_log {
@@ -62,7 +63,7 @@ impl Replica {
         let is_empty = own.entry.is_none();
         let mut needed = own.or_newer(&answers);
 
-        // A leader may add this replica only after other new ones, and older programs don't name their voters.
+        // A leader may add this replica only after other new ones, and the present voters may be unknown.
         if is_empty {
             needed.sets.push(self.others().into_iter().chain([self.parts.node]).collect());
         }
@@ -127,12 +128,13 @@ mod tests {
 
     /// Fails if a stale replica can make a node ready, only because the current ones are busy.
     #[test]
-    fn no_answer_counts_while_another_replica_is_slow() {
+    fn no_answer_counts_while_that_of_a_running_node_is_missing() {
         let needed = |failure| {
             let answers = [Ok(answer(&voters(1, 5, &[&[1, 2]]))), Err(failure)];
             VoterSets::of(&StoredMembership::default()).or_newer(&answers).sets
         };
         assert_eq!(needed(TransportError::Timeout(NodeId(3))), []);
+        assert_eq!(needed(TransportError::Refused { node: NodeId(3), reason: "overloaded".to_owned() }), []);
         assert_eq!(needed(TransportError::Unreachable(NodeId(3))), [nodes(&[1, 2])]);
     }
 }

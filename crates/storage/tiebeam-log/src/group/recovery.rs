@@ -117,7 +117,7 @@ impl Replica {
             let release = async {
                 if pending.is_of_start && self.id != GroupId::META {
                     self.until_without_majority(has_log).await;
-                    tracing::debug!(group = %self.id, "group has no majority, so the node's start doesn't wait for it");
+                    tracing::debug!(group = %self.id, "too few replicas have a log, so the node's start goes on");
                     pending.release_start();
                 }
                 std::future::pending::<()>().await;

@@ -142,11 +142,14 @@ async fn group_does_not_move_to_replicas_that_cannot_write() {
 async fn voters_are_changing_until_their_entry_is_applied() {
     let cluster = Cluster::start(quick()).await;
     cluster.everyone_votes().await;
+    let (client, route) = cluster.client();
+    client.propose(&route, command(1), TIMEOUT).await.unwrap();
+    cluster.settled().await;
+
     let leader = cluster.leader().await;
+    let applied_before = cluster.nodes[&leader].group.applied();
     let removed = NODES.into_iter().find(|node| *node != leader).unwrap();
     let voters: Vec<NodeId> = NODES.into_iter().filter(|node| *node != removed).collect();
-    cluster.nodes[&leader].group.propose(command(1)).await.unwrap();
-    let applied_before = cluster.nodes[&leader].group.applied();
 
     cluster.mesh.delay_answers(Duration::from_millis(30));
     let holders = Holders { voters: voters.iter().copied().collect(), ..Holders::default() };

@@ -44,7 +44,7 @@ async fn start_does_not_wait_for_a_group_that_has_lost_its_majority_on_the_way_t
 
 /// The group has a leader, but that adds its new replicas in order, and so not before the absent node is back.
 #[tokio::test]
-async fn start_does_not_wait_for_a_move_that_waits_for_another_node() {
+async fn start_does_not_wait_for_an_empty_replica_that_is_added_after_an_absent_one() {
     let [voter, absent, empty] = NODES;
     let mut cluster = Cluster::start(quick()).await;
     cluster.everyone_votes().await;
